@@ -1,13 +1,12 @@
 //! Copies trash entries into an empty partition that this broker leads. This needs no Kastle controller.
 
 use std::io;
-use std::ops::Range;
 use std::time::Duration;
 
 use log::trash::EntryReader;
 use model::{Offset, PartitionIndex};
 use private_rpc::diagnosis::TrashQuery;
-use records::batch::{BatchHeader, patch};
+use records::batch::{BatchHeader, BatchRef, patch};
 use tokio::time::{Instant, sleep};
 
 use crate::DataPlane;
@@ -19,8 +18,6 @@ const APPEND_BYTES: usize = 4 << 20;
 /// The time for the leadership or a commit. It is twice the default time after which a follower leaves the ISR.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The position of `lastOffsetDelta` in a batch.
-const LAST_OFFSET_DELTA: Range<usize> = 23..27;
 
 /// The reason why a copy is rejected or incomplete.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +55,7 @@ impl DataPlane {
             let live = live_dir(&plane, (selected.topic_id, index), &mut entry, &entries);
             Ok(Box::new(EntryReader::open(plane.trash.dirs[dir].clone(), entry, live.as_deref(), start)?))
         };
-        let reader = self.plane.options.blocking.run(open).await?;
+        let mut reader = self.plane.options.blocking.run(open).await?;
         let in_doubt = reader.in_doubt.clone();
         if let Some(first) = in_doubt.iter().min().filter(|_| !query.allows_missing) {
             return Err(TrashCopyError::InDoubt(*first));
@@ -69,17 +66,25 @@ impl DataPlane {
                 self.leaders(id).into_iter().find(|it| it.index() == index)
             };
             let leader = poll(find).await?;
-            append_all(&leader, MergingReader { entries: reader, peeked: None }, start).await?;
+            let batches = std::iter::from_fn(move || Some(reader.read(1).transpose()?.map(|it| it.0)));
+            append_all(
+                &leader,
+                MergingReader { batches: Box::new(batches), peeked: None, start: None },
+                start,
+            )
+            .await?;
         }
         Ok(in_doubt)
     }
 }
 
-/// Adds the offsets of empty batches to the batch before them, which then looks compacted. Each aborted transaction would
-/// otherwise leave consecutive empty batches, on which kafka-go panics (segmentio/kafka-go#874).
+/// Adds gaps and the offsets of empty batches to the batch before them, which then looks compacted. A gap would be
+/// reported as a lost segment, and kafka-go panics on consecutive empty batches (segmentio/kafka-go#874).
 struct MergingReader {
-    entries: Box<EntryReader>,
+    batches: Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send>,
     peeked: Option<Vec<u8>>,
+    /// The first offset of the first batch, once that is read.
+    start: Option<Offset>,
 }
 
 impl MergingReader {
@@ -89,20 +94,22 @@ impl MergingReader {
         while batches.len() < bytes_max
             && let Some((mut header, mut bytes)) = self.next_batch()?
         {
+            if self.start.is_none() {
+                self.start = Some(BatchRef::parse(&bytes).map_err(io::Error::other)?.first_offset());
+            }
             let own_delta = header.last_offset_delta;
             while let Some((next, next_bytes)) = self.next_batch()? {
-                let is_merged = next.count == 0 && !next.is_legacy() && !header.is_legacy();
-                let delta = i32::try_from(next.last_offset().since(header.base_offset)).ok();
-                let Some(delta) = delta.filter(|_| is_merged) else {
+                let last = if next.count == 0 { next.last_offset() } else { next.base_offset.plus(-1) };
+                let delta = i32::try_from(last.since(header.base_offset)).ok();
+                let delta = delta.filter(|it| *it >= own_delta && !next.is_legacy() && !header.is_legacy());
+                header.last_offset_delta = delta.unwrap_or(header.last_offset_delta);
+                if delta.is_none() || next.count != 0 {
                     self.peeked = Some(next_bytes);
                     break;
-                };
-                header.last_offset_delta = delta;
+                }
             }
             if header.last_offset_delta != own_delta {
-                bytes[LAST_OFFSET_DELTA].copy_from_slice(&header.last_offset_delta.to_be_bytes());
-                // The batch has no producer, so this only recomputes the CRC.
-                patch::remove_producer(&mut bytes);
+                patch::set_last_offset_delta(&mut bytes, header.last_offset_delta);
             }
             batches.append(&mut bytes);
             end = Some(header.next_offset());
@@ -112,7 +119,7 @@ impl MergingReader {
 
     fn next_batch(&mut self) -> io::Result<Option<(BatchHeader, Vec<u8>)>> {
         if self.peeked.is_none() {
-            self.peeked = self.entries.read(1)?.map(|(bytes, _)| bytes);
+            self.peeked = self.batches.next().transpose()?;
         }
         let Some(bytes) = self.peeked.take() else { return Ok(None) };
         Ok(Some((BatchHeader::parse(&bytes).map_err(io::Error::other)?, bytes)))
@@ -134,6 +141,7 @@ async fn append_all(
         end = next;
         poll(|| leader.offsets().filter(|it| it.high_watermark >= next)).await?;
     }
+    let start = start.max(reader.start.unwrap_or(start));
     if start > Offset::ZERO {
         // Below it are a gap, and possibly records of an earlier deletion in the first batch.
         leader
@@ -169,4 +177,30 @@ async fn poll<T>(check: impl Fn() -> Option<T>) -> Result<T, TrashCopyError> {
         sleep(POLL_INTERVAL).await;
     }
     Err(TrashCopyError::Unavailable)
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{LeaderEpoch, Timestamp};
+    use records::batch::Batches;
+
+    use super::*;
+
+    #[test]
+    fn the_copy_of_a_compacted_log_has_no_gaps() {
+        let batches = [2, 3, 7].into_iter().map(|offset| -> io::Result<Vec<u8>> {
+            let mut bytes = crate::tests::batch(Timestamp::new(1), "v");
+            patch::set_offset_and_epoch(&mut bytes, Offset::new(offset), LeaderEpoch::new(0));
+            Ok(bytes)
+        });
+        let mut reader = MergingReader { batches: Box::new(batches), peeked: None, start: None };
+        let (bytes, _) = reader.read(APPEND_BYTES).expect("no fault").expect("it has batches");
+        let offsets = Batches::new(&bytes).map(|batch| {
+            let batch = batch.expect("a complete batch");
+            batch.check_crc().expect("a valid CRC");
+            batch.header.base_offset.get()..batch.header.next_offset().get()
+        });
+        assert_eq!(offsets.collect::<Vec<_>>(), [2..3, 3..7, 7..8]);
+        assert_eq!(reader.start, Some(Offset::new(2)));
+    }
 }

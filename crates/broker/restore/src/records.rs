@@ -106,6 +106,25 @@ pub fn plan_copy(
     }));
     let live = image.topic_by_id(topic_id).and_then(|it| it.partitions().last());
     let last = all().map(|it| it.partition).chain(live.map(|it| it.0.get())).max().unwrap_or(0);
+    // An entry without records shows that its partition was empty.
+    let found = BTreeSet::from_iter(
+        all().filter(|it| query.selects(it) && it.start_offset >= it.end_offset).map(|it| it.partition),
+    );
+    let missing = Vec::from_iter((0..=last).filter(|it| !selected.contains_key(it) && !found.contains(it)));
+    if !missing.is_empty() {
+        // The other causes need not affect each partition.
+        let is_whole = selected.values().flatten().all(|it| it.cause == TrashCause::TopicDeleted.name());
+        if is_whole && query.entry_id.is_empty() && !query.allows_missing {
+            return Err(RestoreError::Missing(plan.topic, some_of(&missing)));
+        }
+        plan.warnings.push(format!(
+            "These partitions have no matching entry, and are empty in the copy: {}.",
+            some_of(&missing)
+        ));
+    }
+    let known =
+        BTreeSet::from_iter(image.brokers().map(|it| it.id.get()).chain(listing.unreachable.iter().copied()));
+    let factor = live.map_or(REPLICATION_FACTOR, |it| it.1.replicas.len());
     let brokers = image.brokers().filter(|it| !it.fenced).map(|it| it.id.get());
     let brokers = Vec::from_iter(brokers.filter(|it| !listing.unreachable.contains(it)));
     let mut planned = BTreeMap::from_iter(plan.partitions.drain(..).map(|it| (it.partition, it)));
@@ -115,9 +134,14 @@ pub fn plan_copy(
         let source = copy.holders.first().copied();
         let others = brokers.iter().copied().cycle().skip(position).take(brokers.len());
         copy.holders.extend(others.filter(|it| Some(*it) != source));
-        copy.holders.truncate(live.map_or(REPLICATION_FACTOR, |it| it.1.replicas.len()));
+        copy.holders.truncate(factor);
         plan.partitions.push(copy);
     }
+    let expected = if live.is_some() { factor } else { factor.min(known.len()) };
+    let actual = plan.partitions.iter().map(|it| it.holders.len()).min().unwrap_or(expected);
+    plan.warnings.extend((actual < expected).then(|| {
+        format!("The copy's replication factor is {actual} instead of {expected}, because brokers are unavailable. Raise it when they return.")
+    }));
     Ok(plan)
 }
 

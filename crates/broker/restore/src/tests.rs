@@ -279,7 +279,7 @@ fn a_copy_is_never_in_place_accepts_brokers_of_kafka_and_rejects_remote_entries(
         let listing = TrashListing { outdated: vec![3], ..listing(entries, &[]) };
         describe(plan_copy(&image(&[7], true), &listing, &query()))
     };
-    assert_eq!(plan("2 records-deleted 0 5 1 contiguous"), "t-restored [2] 0..5!");
+    assert_eq!(plan("2 records-deleted 0 5 1 contiguous"), "t-restored [2] 0..5!!");
     assert_eq!(plan("2 records-deleted 0 5 1 remote"), "RemoteCopy");
 }
 
@@ -305,4 +305,25 @@ fn a_copy_of_a_deleted_topic_uses_the_most_recent_replica_and_names_a_longer_one
     ] {
         assert_eq!(describe(plan_copy(&Image::default(), &listing(entries, &[]), &query())), expected);
     }
+}
+
+#[test]
+fn a_copy_names_missing_partitions_and_replicas() {
+    // The first entry is of partition 1.
+    let warnings = |entries, unreachable: &[i32], allows_missing| {
+        let mut listing = listing(entries, unreachable);
+        listing.entries[0].partition = 1;
+        let query = TrashQuery { allows_missing, ..query() };
+        plan_copy(&Image::default(), &listing, &query).map(|it| it.warnings.concat())
+    };
+    assert_eq!(
+        warnings("1 topic-deleted 0 9 1", &[], false),
+        Err(RestoreError::Missing("t".into(), "0".into()))
+    );
+    for (entries, allows_missing) in [("1 topic-deleted 0 9 1", true), ("1 records-deleted 0 9 1", false)] {
+        assert!(warnings(entries, &[], allows_missing).expect("a plan").contains("empty in the copy: 0."));
+    }
+    assert_eq!(warnings("1 topic-deleted 0 9 1;1 topic-deleted 0 0 -1", &[], false), Ok(String::new()));
+    let reduced = warnings("1 topic-deleted 0 9 1;1 topic-deleted 0 9 1", &[2, 3], false);
+    assert!(reduced.expect("a plan").contains("replication factor is 1 instead of"));
 }

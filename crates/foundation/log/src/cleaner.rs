@@ -180,6 +180,8 @@ pub(crate) struct LogView {
     pub options: LogConfig,
     /// The segments from the first one of the log to the last cleanable one.
     pub segments: Vec<SourceSegment>,
+    /// The records below this offset belong to trash entries, and are retained for a restore.
+    pub trash_end: Offset,
     pub first_dirty: Offset,
     /// The end offset of the last of these segments.
     pub end: Offset,

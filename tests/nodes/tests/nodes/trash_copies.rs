@@ -133,6 +133,22 @@ fn a_copy_starts_within_a_batch_and_needs_an_empty_partition() {
     });
 }
 
+#[test]
+fn the_offsets_before_a_copy_leave_no_entry_on_any_replica() {
+    run(async {
+        let (cluster, client) = start().await;
+        assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
+        assert_eq!(produce(&client, "t", -1, batch(&["b"], None)).await, Ok(1));
+        assert_eq!(delete_records(&client, "t", 1, 5_000).await, "low 1");
+        delete(&client, "t").await;
+        let plan = prepare(&cluster, false).await.expect("a plan");
+        copy(&mut admin(&cluster), &plan, false).await.expect("a copy");
+        sleep(SETTLE).await;
+        assert_eq!(offset_at(&client, "u", EARLIEST).await, 1);
+        assert!(trash::entries(&client).await.iter().all(|it| it.topic == "t"));
+    });
+}
+
 /// Starts one node. Each partition of `t` has the three values `PARTITION-OFFSET`, with a segment for each.
 async fn start_segmented(partitions: i32, authorizer: Option<Arc<dyn Authorizer>>) -> (Cluster, Client) {
     let cluster = Cluster::start_with_authorizer(1, 1, "", authorizer).await;

@@ -26,6 +26,8 @@ pub(super) const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// Filters the batches of a cleaner pass.
 pub(super) struct BatchFilter<'a> {
     pub(super) map: &'a OffsetMap,
+    /// The records below this offset belong to trash entries.
+    pub(super) trash_end: Offset,
     pub(super) last_batches: &'a BTreeMap<ProducerId, LastBatch>,
     pub(super) now: Timestamp,
     pub(super) rules: CompactionConfig,
@@ -101,10 +103,10 @@ impl BatchFilter<'_> {
         Ok(FilterResult::Rewritten)
     }
 
-    /// Whether a record is the latest for its key and is not an expired tombstone.
+    /// Whether a record belongs to the trash, or is the latest for its key and is not an expired tombstone.
     fn should_retain(&self, header: &BatchHeader, record: &Record<'_>, horizon: Option<Timestamp>) -> bool {
         let offset = clamped_offset(header, record);
-        if Some(offset) > self.map.latest_offset() {
+        if offset < self.trash_end || Some(offset) > self.map.latest_offset() {
             return true;
         }
         // The record was written before compaction was enabled for the topic. Kafka drops it too.

@@ -235,6 +235,7 @@ impl CleanerPass {
         let ends_group = group.segment == group.last && reader.is_at_end();
         let filter = BatchFilter {
             map: &self.map,
+            trash_end: self.view.trash_end,
             last_batches: &self.view.last_batches,
             now: self.now,
             rules: self.rules,

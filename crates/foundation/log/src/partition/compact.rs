@@ -118,6 +118,7 @@ impl Log {
             dir: self.dir.clone(),
             options: self.config.clone(),
             segments,
+            trash_end: self.trash.preceding_end(self.topic_id).min(self.start_offset),
             first_dirty: cleanable.first_dirty,
             end: cleanable.end,
             clean_modified,

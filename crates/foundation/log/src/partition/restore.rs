@@ -126,8 +126,13 @@ impl Log {
         end: Offset,
         uncommitted: Option<Vec<ProducerId>>,
     ) -> Removed<'_> {
-        let epoch = self.epochs.epoch_for_offset(end.plus(-1));
-        Removed { dir: &self.dir, topic_id: self.topic_id, offsets: start..end, epoch, uncommitted }
+        Removed {
+            dir: &self.dir,
+            topic_id: self.topic_id,
+            offsets: start..end,
+            epochs: &self.epochs,
+            uncommitted,
+        }
     }
 
     /// Returns the producers with an aborted or open transaction across `end`. A corrupt log must not prevent the

@@ -53,7 +53,7 @@ impl Trash {
         Ok(end < entry.end)
     }
 
-    fn has_shrunk(&self, entry: &Entry) -> io::Result<bool> {
+    pub(super) fn has_shrunk(&self, entry: &Entry) -> io::Result<bool> {
         let mut bytes = 0;
         for file in self.disk().list(&entry.path)? {
             if parse_name(&file.name, LOG_SUFFIX).is_some() {

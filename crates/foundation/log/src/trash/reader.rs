@@ -28,10 +28,22 @@ pub struct EntryReader {
     entries: Vec<Entry>,
     /// The directories of the unread segments.
     segments: BTreeMap<Offset, PathBuf>,
-    current: Option<(Offset, Arc<dyn DiskFile>, BatchCursor)>,
+    current: Option<OpenSegment>,
     next: Offset,
     /// The first offset of each omitted transaction, by its producer and the offset of its marker.
     omitted: BTreeMap<(ProducerId, Offset), Offset>,
+}
+
+/// The segment that is being read.
+struct OpenSegment {
+    base: Offset,
+    dir: PathBuf,
+    file: Arc<dyn DiskFile>,
+    cursor: BatchCursor,
+    /// The offset after the last batch that was read.
+    next: Offset,
+    /// The base offset of the segment that followed it in the log, if that is known.
+    end: Option<Offset>,
 }
 
 impl EntryReader {
@@ -115,36 +127,65 @@ impl EntryReader {
         header.is_control() || transaction.is_some_and(|(_, first)| *first <= offset)
     }
 
+    /// Returns the next verified batch. No checksum covers its base offset. But unlike a gap from compaction, a corrupt
+    /// one makes the batch overlap the offsets before or after it.
     fn next_batch(&mut self) -> io::Result<Option<(BatchHeader, Vec<u8>)>> {
         while self.next < self.entry.end {
-            let Some((_, file, cursor)) = &mut self.current else {
+            let Some(segment) = &mut self.current else {
                 self.open_segment()?;
                 continue;
             };
-            match cursor.next().map_err(io::Error::other)? {
-                None => self.open_segment()?,
-                Some(batch) if batch.header.next_offset() <= self.next => {}
-                Some(batch) => {
-                    let mut bytes = vec![0; batch.header.size_bytes];
-                    file.read_at(&mut bytes, batch.position.into())?;
-                    let parsed = BatchRef::parse(&bytes).map_err(io::Error::other)?;
-                    parsed.check_crc().map_err(io::Error::other)?;
-                    if parsed.first_offset() < self.entry.end {
-                        self.next = batch.header.next_offset();
-                        return Ok(Some((batch.header, bytes)));
-                    }
-                    self.next = self.entry.end;
+            let Some(batch) = segment.cursor.next().map_err(io::Error::other)? else {
+                self.open_segment()?;
+                continue;
+            };
+            let expected = std::mem::replace(&mut segment.next, batch.header.next_offset());
+            if batch.header.base_offset < expected {
+                return Err(out_of_order(expected));
+            }
+            if segment.next <= self.next {
+                continue;
+            }
+            let mut bytes = vec![0; batch.header.size_bytes];
+            segment.file.read_at(&mut bytes, batch.position.into())?;
+            let parsed = BatchRef::parse(&bytes).map_err(io::Error::other)?;
+            parsed.check_crc().map_err(io::Error::other)?;
+            let first = parsed.first_offset();
+            if first > expected {
+                let following = segment.cursor.peek_header().ok().map(|it| it.base_offset);
+                let next_base = self.segments.range(expected..).next().map(|(base, _)| *base);
+                if segment.next > following.or(segment.end).or(next_base).unwrap_or(self.entry.end) {
+                    return Err(out_of_order(expected));
                 }
             }
+            if first < self.entry.end {
+                self.next = segment.next;
+                return Ok(Some((batch.header, bytes)));
+            }
+            self.next = self.entry.end;
         }
         Ok(None)
     }
 
+    /// Returns the entry in `dir`, or `None` for the log's directory.
+    fn entry_in(&self, dir: &Path) -> Option<&Entry> {
+        self.entries.iter().find(|it| it.path == dir)
+    }
+
+    /// Whether the rest of the entry is a gap that compaction has left at the end of the current segment.
+    fn ends_in_gap(&self) -> io::Result<bool> {
+        let Some(segment) = self.current.as_ref().filter(|it| it.end >= Some(self.entry.end)) else {
+            return Ok(false);
+        };
+        Ok(!self.entry_in(&segment.dir).map_or(Ok(false), |it| self.trash.has_shrunk(it))?)
+    }
+
     /// Continues with the next segment. Fails unless compaction explains the offsets that are missing before it.
     fn open_segment(&mut self) -> io::Result<()> {
-        let (end, previous) = (self.entry.end, self.current.take().map_or(NO_END, |it| it.0));
+        let (end, previous) = (self.entry.end, self.current.as_ref().map_or(NO_END, |it| it.base));
         let (base, dir) = self.segments.pop_first().unwrap_or((NO_END, PathBuf::new()));
-        let ends_early = base > end && self.entry.reason.cause != TrashCause::CompactionChanged;
+        let ends_early =
+            base > end && self.entry.reason.cause != TrashCause::CompactionChanged && !self.ends_in_gap()?;
         if ends_early || self.trash.is_lost(&self.entries, previous, self.next..base.min(end))? {
             return Err(missing(self.next));
         }
@@ -154,11 +195,19 @@ impl EntryReader {
         }
         let file = self.trash.disk().open(&dir.join(file_name(base, LOG_SUFFIX)), OpenMode::Read)?;
         let cursor = BatchCursor::new(file.clone(), 0, u32::try_from(file.len()?).unwrap_or(u32::MAX));
-        self.current = Some((base, file, cursor));
+        let end = match self.entry_in(&dir) {
+            Some(entry) => entry.next_bases.range(base.next()..).next().copied(),
+            None => self.segments.keys().next().copied(),
+        };
+        self.current = Some(OpenSegment { base, dir, file, cursor, next: base, end });
         Ok(())
     }
 }
 
 fn missing(offset: Offset) -> io::Error {
     io::Error::other(format!("the records from offset {offset} are missing"))
+}
+
+fn out_of_order(offset: Offset) -> io::Error {
+    io::Error::other(format!("a batch near offset {offset} has an invalid base offset"))
 }

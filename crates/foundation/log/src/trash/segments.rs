@@ -14,6 +14,7 @@ use removal::{Disposal, Proposal};
 
 use super::remove::Clearance;
 use super::{Entry, Reason, Trash, of_partition};
+use crate::epochs::LeaderEpochCache;
 use crate::salvage::find_intact_batch;
 use crate::segment::{
     LOG_SUFFIX, LogSegment, SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, TRANSACTION_INDEX_SUFFIX, file_name,
@@ -35,10 +36,16 @@ pub(crate) struct Removed<'a> {
     pub dir: &'a Path,
     pub topic_id: Option<TopicId>,
     pub offsets: Range<Offset>,
-    /// The leader epoch of the last one.
-    pub epoch: Option<LeaderEpoch>,
+    /// The leader epochs of the whole log.
+    pub epochs: &'a LeaderEpochCache,
     /// See [`Entry::uncommitted`].
     pub uncommitted: Option<Vec<ProducerId>>,
+}
+
+impl Removed<'_> {
+    fn epoch_before(&self, end: Offset) -> Option<LeaderEpoch> {
+        self.epochs.epoch_for_offset(end.plus(-1))
+    }
 }
 
 impl LogTrash {
@@ -56,7 +63,7 @@ impl LogTrash {
         let (trash, partition) = self.0.as_ref()?;
         let entry = trash.new_entry(partition, removed.topic_id, disposal.reason()?)?;
         let (Range { start, end }, uncommitted) = (removed.offsets.clone(), removed.uncommitted.clone());
-        Some((trash, Entry { start, end, epoch: removed.epoch, uncommitted, ..entry }))
+        Some((trash, Entry { start, end, epoch: removed.epoch_before(end), uncommitted, ..entry }))
     }
 
     /// Records that the log start offset is about to pass these records.
@@ -90,6 +97,12 @@ impl LogTrash {
             false => trash.create(entry.clone(), |_, _| Ok(())).map(|entry| log_entry(&entry)),
         });
         recorded.or_else(|error| trash.evict_unwritten(&entry, error))
+    }
+
+    /// Returns the end of the entries that precede the log. Its first segment may have their last records.
+    pub(crate) fn preceding_end(&self, topic_id: Option<TopicId>) -> Offset {
+        let Some((trash, partition)) = &self.0 else { return Offset::ZERO };
+        trash.start_entries(partition, topic_id, None).iter().map(|it| it.end).max().unwrap_or(Offset::ZERO)
     }
 
     /// Preserves those of the log's first `segments` that have records of an entry. The last one ends at `end`.
@@ -135,13 +148,15 @@ impl LogTrash {
     }
 
     /// Returns the entries that cover further compaction passes, by start offset. An entry does so for one retention
-    /// period, so that it still expires.
-    fn open_compactions(&self, topic_id: Option<TopicId>) -> Vec<Entry> {
+    /// period, so that it still expires. The log must have the entry's leader epoch at its last offset, because a
+    /// truncated or replaced log may have other records at the same offsets.
+    fn open_compactions(&self, removed: &Removed<'_>) -> Vec<Entry> {
         let Some((trash, partition)) = &self.0 else { return Vec::new() };
         let (now, period) = (trash.context.now().get(), trash.context.retention().as_millis());
-        let mut entries = trash.entries_of(partition, topic_id);
+        let mut entries = trash.entries_of(partition, removed.topic_id);
         entries.retain(|it| {
             it.reason.cause == TrashCause::CompactionChanged
+                && it.epoch == removed.epoch_before(it.end)
                 && u128::from(now.abs_diff(it.created.get())) < period
         });
         entries.sort_by_key(|it| it.start);
@@ -151,7 +166,7 @@ impl LogTrash {
     /// Returns the disposal of the segments that compaction merges. An entry that has some of them gets the others too.
     /// Otherwise each later pass could need another copy of the merged segment.
     pub(crate) fn disposal_of_merged(&self, merged: &Removed<'_>, decided: &Disposal) -> Disposal {
-        let (entries, offsets) = (self.open_compactions(merged.topic_id), &merged.offsets);
+        let (entries, offsets) = (self.open_compactions(merged), &merged.offsets);
         match entries.iter().find(|it| overlaps(it, offsets)) {
             Some(entry) if decided.reason().is_none() && !covers(&entries, offsets) => {
                 Disposal::Trash(entry.reason.clone())
@@ -169,7 +184,7 @@ impl LogTrash {
     ) -> io::Result<Clearance> {
         let Some((trash, entry)) = self.new_entry(removed, disposal) else { return Ok(Clearance(())) };
         let mut earlier = Vec::new();
-        for open in self.open_compactions(entry.topic_id) {
+        for open in self.open_compactions(removed) {
             let renewed = Entry { time: open.time.max(entry.time), ..open };
             if !overlaps(&renewed, &removed.offsets) || trash.extend(&renewed, &renewed, |_| Ok(0))? {
                 earlier.push(renewed);
@@ -183,7 +198,7 @@ impl LogTrash {
             let (start, end) = (run[0].1.start, run[run.len() - 1].1.end);
             let Some((_, own)) = self.new_entry(removed, disposal) else { break };
             let uncommitted = own.uncommitted.clone().filter(|_| end == own.end);
-            let own = Entry { start, end, uncommitted, ..own };
+            let own = Entry { start, end, epoch: removed.epoch_before(end), uncommitted, ..own };
             let filled = || run.iter().map(|it| it.0).filter(|it| it.size > 0);
             let link = |to: &Path| link_segments(trash.disk(), removed.dir, filled(), to);
             // After an error, such as a full disk, the cleaner retries.

@@ -35,6 +35,13 @@ pub fn remove_producer(batch: &mut [u8]) {
     update_crc(batch);
 }
 
+/// Sets the last offset delta, and recomputes the CRC. `batch` must be exactly one batch, without a producer, whose
+/// last sequence number would change too.
+pub fn set_last_offset_delta(batch: &mut [u8], delta: i32) {
+    batch[23..27].copy_from_slice(&delta.to_be_bytes());
+    update_crc(batch);
+}
+
 fn set_time(batch: &mut [u8], kind: TimestampType, max_timestamp: Timestamp) {
     let attributes = i16::from_be_bytes([batch[21], batch[22]]);
     batch[21..23].copy_from_slice(&BatchHeader::with_timestamp_type(attributes, kind).to_be_bytes());

@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use model::{Offset, Timestamp, TrashCause, Uuid};
 
-use super::{LOG_DIR, because, open_at, partition, write_log};
+use super::{LOG_DIR, because, describe, open_at, partition, write_log};
+use crate::cleaner::{CleanerLimits, CompactionConfig};
+use crate::partition::Log;
+use crate::partition::tests::{append, read_all};
 use crate::testing::erase;
 use crate::trash::{LogTrash, Trash, TrashContext};
 
@@ -53,4 +56,41 @@ fn a_merged_segment_needs_entries_for_all_of_its_offsets() {
 fn a_routine_merge_causes_no_second_copy() {
     assert_eq!(entries_after(&[(1, 0, 2, true), (2, 0, 4, false), (3, 0, 4, true)]), [(0, 4, 3)]);
     assert_eq!(entries_after(&[(1, 0, 2, true), (101, 0, 4, false)]), [(0, 2, 1)]);
+}
+
+#[test]
+fn an_entry_does_not_cover_other_records_at_its_offsets() {
+    let compact = |log: &Log| {
+        let removed = log.removed(Offset::ZERO, Offset::new(2), None);
+        let disposal = because(TrashCause::CompactionChanged);
+        log.trash.clear_compacted(&removed, &log.segments[..1], &disposal).expect("no fault");
+    };
+    for (end, entries) in [(0, 2), (1, 2), (2, 1)] {
+        let (mut log, trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
+        compact(&log);
+        log.truncate(Offset::new(end), &erase()).expect("no fault");
+        (end..4).for_each(|_| append(&mut log, 1, 3).expect("no fault"));
+        compact(&log);
+        assert_eq!(describe(&trash), vec!["compaction-changed 0..2 138"; entries]);
+    }
+}
+
+#[test]
+fn a_pass_retains_the_records_of_an_entry_in_the_first_segment() {
+    let rules = CompactionConfig {
+        lag_min: Duration::ZERO,
+        lag_max: None,
+        tombstone_retention: Duration::ZERO,
+        replicated_offset: Offset::ZERO,
+    };
+    let limits = CleanerLimits { map_bytes: 1 << 20, load_factor: 0.9, step_bytes: 100 };
+    for (disposal, expected) in [(because(TrashCause::RecordsDeleted), vec![0, 4, 5]), (erase(), vec![4, 5])]
+    {
+        let (mut log, _trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
+        log.advance_start_offset(Offset::new(1), &disposal).expect("no fault");
+        // The records have no keys, so the pass removes them.
+        log.clean(&rules, limits, None, Offset::new(6), Timestamp::new(1_000)).expect("no fault");
+        log.restore_start(Offset::ZERO).expect("no fault");
+        assert_eq!(read_all(&mut log, 0), expected);
+    }
 }

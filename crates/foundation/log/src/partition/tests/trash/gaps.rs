@@ -1,17 +1,19 @@
-//! Tests that a restore in place accepts the gaps of compaction, and no others.
+//! Tests that a restore in place and a copy accept the gaps of compaction, and no others.
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use disk::{Disk, MemDisk, OpenMode, write_atomically};
 use model::{Offset, TrashCause};
 
-use super::{because, last_entry, open_at, open_trash, partition, path, read, write_log};
+use super::{because, last_entry, open_at, open_trash, partition, path, read, write, write_log};
 use crate::dirs::log_dir::TRASH_ENTRY_FILE;
 use crate::partition::tests::{DIR, append, options, topic_id};
 use crate::partition::{Log, RecoveryParams};
 use crate::segment::file_name;
-use crate::trash::{LogTrash, Trash};
+use crate::testing::erase;
+use crate::trash::{EntryReader, LogTrash, Trash};
 
 /// Opens a log whose segment 2 was compacted to `len` bytes.
 fn open_compacted(len: u64) -> (Log, Arc<Trash>) {
@@ -95,5 +97,59 @@ fn segments_before_lost_records_do_not_return_in_place() {
         assert_eq!(trash.contiguous_start(&partition("t"), topic_id(), first, start).get(), expected);
         log.restore_start(Offset::ZERO).expect("no fault");
         assert_eq!(log.start_offset().get(), expected);
+    }
+}
+
+/// Reads the last entry from offset 0 on, and returns the number of its batches.
+fn count_batches(trash: &Arc<Trash>) -> io::Result<usize> {
+    let mut reader = EntryReader::open(trash.clone(), last_entry(trash), Some(Path::new(DIR)), Offset::ZERO)?;
+    Ok(reader.read(usize::MAX)?.map_or(0, |(bytes, _)| bytes.len() / 69))
+}
+
+#[test]
+fn an_entry_that_ends_in_a_gap_of_compaction_is_read() {
+    let (mut log, trash) = open_compacted(0);
+    delete_below(&mut log, &[3]);
+    assert_eq!(count_batches(&trash).expect("the log has the last segment"), 2);
+    log.advance_start_offset(Offset::new(4), &erase()).expect("no fault");
+    assert_eq!(count_batches(&trash).expect("the entry has the last segment"), 2);
+}
+
+#[test]
+fn an_entry_whose_last_segment_is_missing_from_the_log_is_not_read() {
+    for base in [0, 2] {
+        let disk = write_log(|_| ());
+        let (mut log, trash) = open_at(&disk, 0).expect("no fault");
+        delete_below(&mut log, &[base + 1]);
+        disk.remove_file(&path(base, ".log")).expect("it exists");
+        count_batches(&trash).expect_err("a record is lost");
+    }
+}
+
+#[test]
+fn an_entry_with_a_corrupt_base_offset_is_not_read() {
+    for offset in 0..4_i64 {
+        for stored in 0..8_i64 {
+            let disk = write_log(|_| ());
+            let (mut log, trash) = open_at(&disk, 0).expect("no fault");
+            delete_below(&mut log, &[4]);
+            let file = last_entry(&trash).path.join(file_name(Offset::new(offset / 2 * 2), ".log"));
+            write(&disk, &file, &stored.to_be_bytes(), offset.unsigned_abs() % 2 * 69);
+            assert_eq!(count_batches(&trash).ok(), (stored == offset).then_some(4), "{offset} as {stored}");
+        }
+    }
+}
+
+#[test]
+fn gaps_of_compaction_within_segments_are_read() {
+    let disk = write_log(|disk| {
+        for file in [path(0, ".log"), path(2, ".log")] {
+            write_atomically(disk, &file, &read(disk, &file)[69..]).expect("no fault");
+        }
+    });
+    let (mut log, trash) = open_at(&disk, 0).expect("no fault");
+    for (end, expected) in [(3, 1), (4, 2)] {
+        delete_below(&mut log, &[end]);
+        assert_eq!(count_batches(&trash).expect("it is intact"), expected);
     }
 }
