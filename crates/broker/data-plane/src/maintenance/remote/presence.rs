@@ -61,6 +61,8 @@ pub struct Participant {
 #[derive(Default)]
 pub struct PresenceExchange {
     own: Option<IncarnationId>,
+    /// The last incarnation that has removed the objects of this broker's other incarnations.
+    cleaned_by: Option<IncarnationId>,
     generation: u64,
     joined_at: Option<Instant>,
     /// This broker's views in the generation. A peer may not have noticed the last one yet.
@@ -203,8 +205,10 @@ impl PresenceExchange {
             }
             remote_logs.presence().own_object = Some(current.clone());
         }
-        // Other incarnations are removed only once, because a cluster with the same ID may use the folder too.
-        let outdated = if previous.is_none() { format!("{node}-") } else { own.prefix() };
+        // Other incarnations are removed only once, even after a reset. An isolated predecessor or a cluster with the same
+        // ID may use the folder too, and each removal resets its exchange.
+        let is_first = self.cleaned_by.replace(own.incarnation) != incarnation;
+        let outdated = if is_first { format!("{node}-") } else { own.prefix() };
         for name in &names {
             if name.starts_with(&outdated) && *name != current {
                 // A leftover is harmless, and the probe reports a missing permission.
