@@ -78,6 +78,8 @@ pub fn plan_records(
     let mut plan = into_new_topic(image, plan, query, &selected, &local)?;
     let warning = missing_markers(image, &plan, &selected);
     plan.warnings.extend(warning);
+    let incomplete = deleted_topic_warnings(image, &plan, listing);
+    plan.warnings.extend(incomplete);
     tiered::complete_copies(&mut plan);
     Ok(plan)
 }
@@ -89,6 +91,7 @@ pub fn plan_copy(
     listing: &TrashListing,
     query: &TrashQuery,
 ) -> Result<RestorePlan, RestoreError> {
+    let (original, listing) = (listing, &listing_for_copy(image, listing, query));
     let selected = select(image, listing, query)?;
     let (topic, topic_id) = (selected[0].topic.clone(), selected[0].topic_id);
     if selected.iter().any(|it| it.is_remote) {
@@ -104,6 +107,8 @@ pub fn plan_copy(
         let brokers = some_of(&listing.outdated);
         format!("These brokers have no trash, so the copy lacks any partitions and records that only they had: {brokers}.")
     }));
+    let incomplete = deleted_topic_warnings(image, &plan, original);
+    plan.warnings.extend(incomplete);
     let live = image.topic_by_id(topic_id).and_then(|it| it.partitions().last());
     let last = all().map(|it| it.partition).chain(live.map(|it| it.0.get())).max().unwrap_or(0);
     // An entry without records shows that its partition was empty.
@@ -143,6 +148,52 @@ pub fn plan_copy(
         format!("The copy's replication factor is {actual} instead of {expected}, because brokers are unavailable. Raise it when they return.")
     }));
     Ok(plan)
+}
+
+/// Adds the stopped brokers, which ZooKeeper mode knows only from assignments. Also counts the strays of a deleted topic
+/// as its logs: they are those of brokers that were down during the deletion.
+fn listing_for_copy(image: &Image, listing: &TrashListing, query: &TrashQuery) -> TrashListing {
+    let (mut listing, stray) = (listing.clone(), TrashCause::Stray.name());
+    let mut unreachable = BTreeSet::from_iter(listing.unreachable);
+    for topic in image.topics() {
+        let assigned = topic.partitions().flat_map(|(_, it)| it.replicas.iter().copied());
+        unreachable.extend(assigned.filter(|it| image.broker(*it).is_none()).map(NodeId::get));
+    }
+    listing.unreachable = Vec::from_iter(unreachable);
+    // Of equal candidates, the last one is chosen.
+    listing.entries.sort_by_key(|it| it.cause != stray);
+    for entry in listing.entries.iter_mut().filter(|it| it.cause == stray && query.cause != stray) {
+        if !entry.topic_id.is_zero() && image.topic_by_id(entry.topic_id).is_none() {
+            TrashCause::TopicDeleted.name().clone_into(&mut entry.cause);
+        }
+    }
+    listing
+}
+
+/// Returns the warnings for a topic that the metadata no longer has, so that its partitions and their ISRs are unknown.
+fn deleted_topic_warnings(image: &Image, plan: &RestorePlan, listing: &TrashListing) -> Vec<String> {
+    if image.topic_by_id(plan.topic_id).is_some() || image.deleted_topic(plan.topic_id).is_some() {
+        return Vec::new();
+    }
+    let entries = by_partition(listing.entries.iter().filter(|it| it.topic_id == plan.topic_id));
+    let may_be_stale = |log: &&RestoredPartition| {
+        entries[&log.partition].iter().any(|it| match it.id == log.entry_id {
+            true => it.lacks_records || it.cause == TrashCause::Stray.name(),
+            false => it.start_offset >= it.end_offset && it.end_offset > log.end_offset,
+        })
+    };
+    let stale = Vec::from_iter(plan.partitions.iter().filter(may_be_stale).map(|it| it.partition));
+    let mut warnings = vec![format!(
+        "The partition count of the deleted topic is unknown, and the new topic gets records of {} of its partitions. It \
+         lacks any partitions and records that were evicted, or that only a stopped or rebuilt broker had.",
+        plan.partitions.len()
+    )];
+    warnings.extend(
+        (!stale.is_empty()).then(|| {
+            format!("The entries of these partitions may lack the last records: {}.", some_of(&stale))
+        }),
+    );
+    warnings
 }
 
 fn unreachable_warning(listing: &TrashListing) -> Option<String> {

@@ -279,7 +279,7 @@ fn a_copy_is_never_in_place_accepts_brokers_of_kafka_and_rejects_remote_entries(
         let listing = TrashListing { outdated: vec![3], ..listing(entries, &[]) };
         describe(plan_copy(&image(&[7], true), &listing, &query()))
     };
-    assert_eq!(plan("2 records-deleted 0 5 1 contiguous"), "t-restored [2] 0..5!!");
+    assert_eq!(plan("2 records-deleted 0 5 1 contiguous"), "t-restored [2] 0..5!!!");
     assert_eq!(plan("2 records-deleted 0 5 1 remote"), "RemoteCopy");
 }
 
@@ -300,8 +300,12 @@ fn the_largest_entry_of_a_compaction_is_restored_and_any_different_one_is_named(
 #[test]
 fn a_copy_of_a_deleted_topic_uses_the_most_recent_replica_and_names_a_longer_one() {
     for (entries, expected) in [
-        ("1 topic-deleted 0 9 2;2 topic-deleted 0 12 1", "t-restored [1] 0..9!"),
-        ("1 topic-deleted 5 9 1;2 topic-deleted 0 7 1", "t-restored [1] 5..9!"),
+        ("1 topic-deleted 0 9 2;2 topic-deleted 0 12 1", "t-restored [1] 0..9!!"),
+        ("1 topic-deleted 5 9 1;2 topic-deleted 0 7 1", "t-restored [1] 5..9!!"),
+        ("1 topic-deleted 5 9 1;2 stray 0 7 1", "t-restored [1] 5..9!!"),
+        ("1 topic-deleted 0 9 1;2 stray 0 9 1", "t-restored [1] 0..9!"),
+        ("1 topic-deleted 9 9 -1;2 topic-deleted 0 7 1", "t-restored [2] 0..7!!"),
+        ("1 topic-deleted 0 7 1 short", "t-restored [1] 0..7!!"),
     ] {
         assert_eq!(describe(plan_copy(&Image::default(), &listing(entries, &[]), &query())), expected);
     }
@@ -323,7 +327,32 @@ fn a_copy_names_missing_partitions_and_replicas() {
     for (entries, allows_missing) in [("1 topic-deleted 0 9 1", true), ("1 records-deleted 0 9 1", false)] {
         assert!(warnings(entries, &[], allows_missing).expect("a plan").contains("empty in the copy: 0."));
     }
-    assert_eq!(warnings("1 topic-deleted 0 9 1;1 topic-deleted 0 0 -1", &[], false), Ok(String::new()));
+    let complete = warnings("1 topic-deleted 0 9 1;1 topic-deleted 0 0 -1", &[], false);
+    assert!(!complete.expect("a plan").contains("empty in the copy"));
     let reduced = warnings("1 topic-deleted 0 9 1;1 topic-deleted 0 9 1", &[2, 3], false);
     assert!(reduced.expect("a plan").contains("replication factor is 1 instead of"));
+}
+
+#[test]
+fn a_copy_of_a_deleted_topic_includes_its_strays() {
+    let mut listing = listing("1 topic-deleted 0 9 1;2 stray 0 5 1", &[]);
+    listing.entries[1].partition = 1;
+    for (cause, ends) in [("", [9, 5]), ("topic-deleted", [9, 5]), ("stray", [0, 5])] {
+        let query = TrashQuery { cause: cause.to_owned(), ..query() };
+        let plan = plan_copy(&Image::default(), &listing, &query).expect("a plan");
+        assert_eq!(Vec::from_iter(plan.partitions.iter().map(|it| it.end_offset)), ends);
+        assert!(plan.warnings.concat().contains("may lack the last records: 1."), "{plan:?}");
+    }
+}
+
+#[test]
+fn absent_brokers_and_an_unknown_partition_count_are_reported() {
+    // Another topic is assigned to brokers that are not registered.
+    let (image, listing) = (image(&[8], true), listing("4 topic-deleted 0 9 1", &[]));
+    let copied = plan_copy(&image, &listing, &query()).expect("a plan").warnings.concat();
+    assert!(copied.contains("may have more records: 1, 2, 3."), "{copied}");
+    let restored = plan_records(&image, &listing, &query()).expect("a plan").warnings.concat();
+    for warnings in [copied, restored] {
+        assert!(warnings.contains("records of 1 of its partitions"), "{warnings}");
+    }
 }

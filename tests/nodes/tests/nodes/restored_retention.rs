@@ -90,3 +90,16 @@ fn the_first_compaction_after_a_restore_uses_the_trash() {
         assert!(entries.contains("2 compaction-changed 0.."), "{entries}");
     });
 }
+
+#[test]
+fn a_restore_in_place_warns_of_expired_tombstones_in_a_compacted_topic() {
+    for (policy, expected) in [("compact,delete", true), ("delete", false)] {
+        run(async {
+            let (cluster, client) = start(&[("cleanup.policy", policy)]).await;
+            assert_eq!(delete_records(&cluster.client(2).await, "t", 1, 5_000).await, "low 1");
+            sleep(SETTLE).await;
+            let plan = client.invoke(RestoreRecords { query: query() }).await.expect("a plan");
+            assert_eq!(plan.warnings.concat().contains("tombstone"), expected, "{plan:?}");
+        });
+    }
+}

@@ -216,6 +216,33 @@ fn a_damaged_entry_is_rejected_before_the_topic_is_created() {
     });
 }
 
+#[test]
+fn another_replica_replaces_a_damaged_entry() {
+    run(async {
+        let cluster = Cluster::start_configured(1, 3, "").await;
+        let client = cluster.client(2).await;
+        create_on(&client, "t", &[2, 3], &[("retention.ms", "-1")]).await;
+        sleep(SETTLE).await;
+        assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
+        assert_eq!(produce(&client, "t", -1, batch(&["b"], None)).await, Ok(1));
+        assert_eq!(delete_records(&client, "t", 1, 5_000).await, "low 1");
+        sleep(SETTLE).await;
+        let query = TrashQuery { topic: "t".into(), target: "u".into(), ..TrashQuery::default() };
+        let dry_run = TrashQuery { is_dry_run: true, ..query.clone() };
+        let first =
+            prepare_copy(&mut admin(&cluster), dry_run).await.expect("a plan").partitions[0].holders[0];
+        // The entry's record is still in the log's first segment.
+        let (disk, path) = (cluster.disk(first), Path::new("/data/t-0/00000000000000000000.log"));
+        let mut bytes = read_file(disk, path, 1 << 20).expect("a segment");
+        bytes[65] ^= 1;
+        write_atomically(disk, path, &bytes).expect("no fault");
+        let plan = prepare_copy(&mut admin(&cluster), query).await.expect("a plan");
+        assert_ne!(plan.partitions[0].holders[0], first);
+        copy(&mut admin(&cluster), &plan, false).await.expect("a copy");
+        wait_for_values(&cluster, &[1], "u", &["a"]).await;
+    });
+}
+
 /// An authorizer that denies only Write on `u`.
 struct ReadOnlyTarget;
 

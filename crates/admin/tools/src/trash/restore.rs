@@ -89,6 +89,9 @@ async fn copy(cluster: &mut ClusterClient, query: TrashQuery) -> CommandResult<R
     let spinner = Progress::spinner("verifying the trash entries");
     let plan = trash::prepare_copy(cluster, query.clone()).await.map_err(notes::failure)?;
     drop(spinner);
+    let partitions = output::count(plan.partitions.len(), "partition");
+    let factor = plan.partitions.first().map_or(0, |it| it.holders.len());
+    print_note(format_args!("the copy has {partitions} and replication factor {factor}"));
     if !query.is_dry_run {
         let target = &plan.target;
         print_note(format_args!("created {target}, which is incomplete until this command succeeds"));

@@ -1,4 +1,5 @@
-//! Warns if the retention of a topic is likely to remove the records that a restore returns.
+//! Warns if the retention of a topic is likely to remove the records that a restore returns, or if compaction may have
+//! removed their tombstones.
 //!
 //! Entries lack the timestamps of their records, so this relies on the time and the cause of the removal.
 
@@ -11,13 +12,15 @@ use private_rpc::diagnosis::{RestorePlan, TrashEntry};
 
 use crate::context::NodeContext;
 
-/// Returns the warning for `plan`. `entries` are those that the request selects.
-pub(super) fn warning(context: &NodeContext, plan: &RestorePlan, entries: &[TrashEntry]) -> Option<String> {
+const REVIVED_KEYS: &str = "The topic is compacted. If the tombstone of a restored record's key has expired in the meantime, that key has its old value again.";
+
+/// Returns the warnings for `plan`. `entries` are those that the request selects.
+pub(super) fn warnings(context: &NodeContext, plan: &RestorePlan, entries: &[TrashEntry]) -> Vec<String> {
     let versioned = context.published.get();
     let image: &Image = &versioned.image;
+    let Some(configs) = overrides(image, plan) else { return Vec::new() };
     let layers = Layers::new(None, image.configs(&ConfigResource::all_brokers()), &context.config.file);
-    let topic =
-        TopicConfig::resolve(&overrides(image, plan)?, &layers.with_agreed(image.settings().agreed()));
+    let topic = TopicConfig::resolve(&configs, &layers.with_agreed(image.settings().agreed()));
     let now = context.clock.agreed().presumed.get();
     let is_restored = |entry: &&TrashEntry| {
         entry.topic_id == plan.topic_id
@@ -32,13 +35,15 @@ pub(super) fn warning(context: &NodeContext, plan: &RestorePlan, entries: &[Tras
         bytes.map(|it| format!("retention.bytes={it}")),
     ];
     let limits = Vec::from_iter(limits.into_iter().flatten()).join(" or ");
-    (topic.cleanup.delete && !limits.is_empty()).then(|| {
+    let expiry = (topic.cleanup.delete && !limits.is_empty()).then(|| {
         format!(
             "Restored records that exceed {limits} return to the trash at the next retention check. To keep them, raise \
              the retention, and then run `kastle trash restore {}`.",
             plan.target
         )
-    })
+    });
+    let revival = (plan.is_in_place && topic.cleanup.compact).then(|| REVIVED_KEYS.to_owned());
+    expiry.into_iter().chain(revival).collect()
 }
 
 /// Returns the configs of the target, unless it is a new topic with unlimited retention.

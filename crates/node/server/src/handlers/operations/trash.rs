@@ -232,7 +232,7 @@ impl<'a> Cluster<'a> {
         let plan = self.context.blocking.run(move || planner(&versioned.image, &listing, &query)).await;
         let mut plan = plan.map_err(|error| (error.code(), error.to_string()))?;
         plan.warnings.extend(warning.map(str::to_owned));
-        let of_retention = restored_retention::warning(self.context, &plan, &selected);
+        let of_retention = restored_retention::warnings(self.context, &plan, &selected);
         plan.warnings.extend(of_retention);
         TopicName::new(&plan.target).map_err(invalid)?;
         if !ctx.authorize_create_topic(&plan.target) {
