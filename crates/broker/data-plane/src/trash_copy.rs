@@ -15,6 +15,10 @@ use crate::partitions::leader_handle::{LeaderHandle, MirrorWriteError};
 
 /// The size of one append. The next one waits until it is committed, so that the followers stay in the ISR.
 const APPEND_BYTES: usize = 4 << 20;
+/// The space that a copy leaves above the eviction threshold, for other writes.
+const MARGIN_BYTES: u64 = 1 << 20;
+/// The indexes of a copy are estimated as its size divided by this.
+const INDEX_DIVISOR: u64 = 100;
 /// The time for the leadership or a commit. It is twice the default time after which a follower leaves the ISR.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -34,19 +38,39 @@ pub enum TrashCopyError {
     NotEmpty,
     #[error("the broker does not lead the new partition, or its followers do not replicate it")]
     Unavailable,
+    #[error(
+        "it needs {needed} bytes of disk space, but would erase trash entries after {available} (log.trash.min.free.bytes). Add disk space, or copy a single entry (--entry)"
+    )]
+    NoSpace { needed: u64, available: u64 },
     #[error("{0}")]
     Append(String),
 }
 
 impl DataPlane {
+    /// Checks that new replicas with `bytes` in total evict no trash entry, in whichever log directory they are placed.
+    pub async fn check_copy_space(&self, bytes: u64) -> Result<(), TrashCopyError> {
+        let plane = self.plane.clone();
+        let measure = move || {
+            let (dirs, space) = (&plane.dirs, &plane.dirs.space);
+            let online = (0..dirs.all.len()).filter(|dir| !dirs.failed.contains(*dir));
+            // Placement avoids cordoned directories, and then nearly full ones.
+            online
+                .map(|dir| (space.is_cordoned(dir), space.level(dir), plane.bytes_until_eviction(dir)))
+                .min()
+        };
+        let fullest = self.plane.options.blocking.run(measure).await;
+        check_space(bytes, fullest.map_or(0, |(_, _, available)| available))
+    }
+
     /// Copies the records from `start` to the end of the entry of `query` to its target, and waits until they are
-    /// committed. A dry run only reads them. Returns the first offsets of the transactions with an unknown outcome.
+    /// committed. A dry run only reads them. Returns their size, and the first offsets of the transactions with an
+    /// unknown outcome.
     pub async fn copy_trash(
         &self,
         query: &TrashQuery,
         index: PartitionIndex,
         start: Offset,
-    ) -> Result<Vec<Offset>, TrashCopyError> {
+    ) -> Result<(u64, Vec<Offset>), TrashCopyError> {
         let (plane, selected) = (self.plane.clone(), query.clone());
         let open = move || -> Result<Box<EntryReader>, TrashCopyError> {
             let entries = entries_of(&plane, &[(selected.topic.as_str(), selected.topic_id)], index);
@@ -56,7 +80,7 @@ impl DataPlane {
             Ok(Box::new(EntryReader::open(plane.trash.dirs[dir].clone(), entry, live.as_deref(), start)?))
         };
         let mut reader = self.plane.options.blocking.run(open).await?;
-        let in_doubt = reader.in_doubt.clone();
+        let (size_bytes, in_doubt) = (reader.size_bytes, reader.in_doubt.clone());
         if let Some(first) = in_doubt.iter().min().filter(|_| !query.allows_missing) {
             return Err(TrashCopyError::InDoubt(*first));
         }
@@ -74,12 +98,13 @@ impl DataPlane {
             )
             .await?;
         }
-        Ok(in_doubt)
+        Ok((size_bytes, in_doubt))
     }
 }
 
 /// Adds gaps and the offsets of empty batches to the batch before them, which then looks compacted. A gap would be
 /// reported as a lost segment, and kafka-go panics on consecutive empty batches (segmentio/kafka-go#874).
+/// Leading empty batches are dropped, because kafka-go and Sarama do not advance past a response without records.
 struct MergingReader {
     batches: Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send>,
     peeked: Option<Vec<u8>>,
@@ -95,6 +120,9 @@ impl MergingReader {
             && let Some((mut header, mut bytes)) = self.next_batch()?
         {
             if self.start.is_none() {
+                if header.count == 0 && !header.is_legacy() {
+                    continue;
+                }
                 self.start = Some(BatchRef::parse(&bytes).map_err(io::Error::other)?.first_offset());
             }
             let own_delta = header.last_offset_delta;
@@ -141,13 +169,10 @@ async fn append_all(
         end = next;
         poll(|| leader.offsets().filter(|it| it.high_watermark >= next)).await?;
     }
-    let start = start.max(reader.start.unwrap_or(start));
+    let start = start.max(reader.start.unwrap_or(start)).min(end);
     if start > Offset::ZERO {
         // Below it are a gap, and possibly records of an earlier deletion in the first batch.
-        leader
-            .delete_below(start.min(end))
-            .await
-            .map_err(|error| TrashCopyError::Append(error.to_string()))?;
+        leader.delete_below(start).await.map_err(|error| TrashCopyError::Append(error.to_string()))?;
     }
     Ok(())
 }
@@ -161,11 +186,19 @@ fn append_next(
     // Only a single batch can be appended more than `i32::MAX` offsets after the log's end.
     let bytes_max = if end == Offset::ZERO { 1 } else { APPEND_BYTES };
     let Some((mut batches, next)) = reader.read(bytes_max)? else { return Ok(None) };
+    check_space(batches.len() as u64, leader.bytes_until_eviction())?;
     match leader.append_copied(None, end, &mut batches) {
         Ok(()) => Ok(Some(next)),
         Err(MirrorWriteError::Outdated) => Err(TrashCopyError::NotEmpty),
         Err(error) => Err(TrashCopyError::Append(error.to_string())),
     }
+}
+
+/// Checks that `bytes` of batches fit into the `available` space above the eviction threshold. Eviction could erase the
+/// entries that are being copied.
+fn check_space(bytes: u64, available: u64) -> Result<(), TrashCopyError> {
+    let needed = bytes.saturating_add(bytes / INDEX_DIVISOR + MARGIN_BYTES);
+    if needed <= available { Ok(()) } else { Err(TrashCopyError::NoSpace { needed, available }) }
 }
 
 async fn poll<T>(check: impl Fn() -> Option<T>) -> Result<T, TrashCopyError> {

@@ -1,10 +1,11 @@
 //! Copies trash entries into a new topic, in a cluster whose controller cannot restore them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::TrashCause;
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashQuery};
-use private_rpc::operations::{CopyTrash, PlanTrashCopy};
+use private_rpc::operations::{CheckCopySpace, CopyTrash, OperationError, PlanTrashCopy, TrashCopyReport};
 use wire::messages::BrokerId;
 
 use crate::cluster_client::{ClusterClient, Destination};
@@ -16,12 +17,13 @@ use crate::trash::requests::{list, send};
 const COPY_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 const ACTION: &str = "restore records of";
 
-/// Plans a copy, has the brokers verify its entries, and creates the empty topic unless it is a dry run.
+/// Plans a copy, has the brokers verify its entries and their disk space, and creates the empty topic unless it is a dry run.
 pub async fn prepare_copy(cluster: &mut ClusterClient, query: TrashQuery) -> Result<RestorePlan> {
     let (topic, is_dry_run) = (Resource::topic(&query.topic), query.is_dry_run);
     let mut plan =
         Box::pin(send(cluster, |query| PlanTrashCopy { query }, query.clone(), (topic, ACTION))).await?;
     Box::pin(verify(cluster, &mut plan, &query)).await?;
+    Box::pin(check_space(cluster, &plan)).await?;
     let created = [NewTopic {
         name: plan.target.clone(),
         partitions: None,
@@ -61,13 +63,43 @@ async fn verify(cluster: &mut ClusterClient, plan: &mut RestorePlan, selection: 
             let selection = TrashQuery { topic_id: query.topic_id, is_dry_run: false, ..selection.clone() };
             let listing = Box::pin(list(cluster, selection)).await.unwrap_or_default();
             for other in alternatives(partition, &listing.entries) {
-                if let Ok(warnings) = Box::pin(copy_partition(&mut brokers, &query, &other)).await {
-                    (*partition, verified) = (other, Ok(warnings));
+                if let Ok(report) = Box::pin(copy_partition(&mut brokers, &query, &other)).await {
+                    (*partition, verified) = (other, Ok(report));
                     break;
                 }
             }
         }
-        plan.warnings.extend(verified?);
+        let report = verified?;
+        // The size of an entry excludes its records in a segment of the live log.
+        partition.bytes = report.bytes;
+        plan.warnings.extend(report.warnings);
+    }
+    Ok(())
+}
+
+/// Checks that each broker with a trash can store all its replicas of a verified `plan` without evicting entries.
+async fn check_space(cluster: &mut ClusterClient, plan: &RestorePlan) -> Result {
+    let outdated = Box::pin(list(cluster, query_of(plan))).await?.outdated;
+    let mut sizes: BTreeMap<i32, i64> = BTreeMap::new();
+    for partition in &plan.partitions {
+        for holder in &partition.holders {
+            let size = sizes.entry(*holder).or_default();
+            *size = size.saturating_add(partition.bytes);
+        }
+    }
+    sizes.retain(|holder, bytes| *bytes > 0 && !outdated.contains(holder));
+    for (holder, bytes) in sizes {
+        let request = CheckCopySpace { query: query_of(plan), bytes };
+        match Box::pin(cluster.invoke_on(Destination::Node(holder), request)).await?.result {
+            Ok(_) | Err(OperationError::Unsupported) => {}
+            Err(error) => {
+                return Err(Resource::topic(&plan.topic).error(
+                    ACTION,
+                    error.code(),
+                    Some(&error.to_string()),
+                ));
+            }
+        }
     }
     Ok(())
 }
@@ -96,12 +128,12 @@ fn query_of(plan: &RestorePlan) -> TrashQuery {
     }
 }
 
-/// Sends a partition to the broker that has its entry, and returns the warnings.
+/// Sends a partition to the broker that has its entry.
 async fn copy_partition(
     brokers: &mut ClusterClient,
     query: &TrashQuery,
     planned: &RestoredPartition,
-) -> Result<Vec<String>> {
+) -> Result<TrashCopyReport> {
     let topic = Resource::topic(&query.topic);
     let query = TrashQuery { entry_id: planned.entry_id.clone(), ..query.clone() };
     let holder = Destination::Node(planned.holders.first().copied().unwrap_or(-1));

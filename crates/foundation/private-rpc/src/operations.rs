@@ -24,7 +24,7 @@ pub use self::outcome::{OperationError, OperationReply, OperationResult, Rejecti
 pub use self::permission::Permission;
 pub use self::values::{
     Authenticated, ClusterTime, Done, ImpersonatedUser, ListenerAuthentication, MirrorAction, RegistryEpoch,
-    SecretText, Sender,
+    SecretText, Sender, TrashCopyReport,
 };
 use crate::diagnosis::{
     AuditPage, AuditQuery, AuthorizerFacts, BalancerStatus, ClusterSummary, LoadReport, LogPage, LogQuery,
@@ -130,8 +130,10 @@ operations! {
         /// Plans a copy of trash entries into a new topic. The plan has all partitions, with their replicas as `holders`.
         117 PlanTrashCopy { query: TrashQuery } -> RestorePlan, needs Restore(&query.topic);
         /// Copies this broker's records from `start` to the end of an entry into the empty `partition` of the target,
-        /// which also needs Create and Write. Returns warnings, once the records are committed.
-        118 CopyTrash { query: TrashQuery, partition: i32, start: i64 } -> Vec<String>, needs Restore(&query.topic);
+        /// which also needs Create and Write. Responds once the records are committed.
+        118 CopyTrash { query: TrashQuery, partition: i32, start: i64 } -> TrashCopyReport, needs Restore(&query.topic);
+        /// Checks that this broker can store `bytes` of such a copy without evicting trash entries.
+        119 CheckCopySpace { query: TrashQuery, bytes: i64 } -> Done, needs Restore(&query.topic);
     }
 
     /// The connection on which the request arrives, before it reads the next one.

@@ -114,7 +114,8 @@ fn a_transaction_without_a_marker_is_omitted_only_on_request() {
         let plan = prepare(&cluster, true).await.expect("the rejection has created no topic");
         assert!(plan.warnings.concat().contains("unknown outcome"), "{plan:?}");
         copy(&mut admin(&cluster), &plan, true).await.expect("a copy");
-        wait_for_values(&cluster, &[1], "u", &["plain"]).await;
+        let (_, id) = leader(&client, "u").await;
+        assert_eq!(fetch(&client, id, 1, 0).await, "@1 plain hw=2");
     });
 }
 
@@ -240,6 +241,61 @@ fn another_replica_replaces_a_damaged_entry() {
         assert_ne!(plan.partitions[0].holders[0], first);
         copy(&mut admin(&cluster), &plan, false).await.expect("a copy");
         wait_for_values(&cluster, &[1], "u", &["a"]).await;
+    });
+}
+
+#[test]
+fn a_copy_starts_at_its_first_committed_record() {
+    run(async {
+        let (cluster, client) = start().await;
+        transact(&cluster, &[("aborted", Some(false)), ("a", Some(true))]).await;
+        delete(&client, "t").await;
+        let plan = prepare(&cluster, false).await.expect("a plan");
+        copy(&mut admin(&cluster), &plan, false).await.expect("a copy");
+        assert_eq!(offset_at(&client, "u", EARLIEST).await, 2);
+        let (_, id) = leader(&client, "u").await;
+        assert_eq!(fetch(&client, id, 2, 0).await, "@2 a hw=4");
+    });
+}
+
+#[test]
+fn a_copy_takes_no_broker_below_the_eviction_threshold() {
+    run(async {
+        let cluster = Cluster::start_configured(1, 3, "log.trash.min.free.bytes=10000000\n").await;
+        let client = cluster.client(2).await;
+        create_on(&client, "t", &[2, 3], &[("retention.ms", "-1")]).await;
+        sleep(SETTLE).await;
+        assert_eq!(produce(&client, "t", -1, batch(&["a".repeat(600_000).as_str()], None)).await, Ok(0));
+        assert_eq!(produce(&client, "t", -1, batch(&["b"], None)).await, Ok(1));
+        // The record stays in the log's segment, so the entry's size does not include it.
+        assert_eq!(delete_records(&client, "t", 1, 5_000).await, "low 1");
+        sleep(SETTLE).await;
+        // This leaves the margin of 1 MiB and half of the record above the threshold.
+        let limit_space = |node: i32| {
+            let disk = cluster.disk(node);
+            disk.set_capacity(Some(disk.used_bytes() + 11_350_000));
+        };
+        let query = TrashQuery { topic: "t".into(), target: "u".into(), ..TrashQuery::default() };
+        let dry_run = TrashQuery { is_dry_run: true, ..query.clone() };
+        let plan = prepare_copy(&mut admin(&cluster), dry_run).await.expect("a plan");
+        assert_eq!(plan.partitions[0].holders.len(), 2);
+        for &node in &plan.partitions[0].holders {
+            limit_space(node);
+            sleep(SETTLE).await;
+            let error = prepare_copy(&mut admin(&cluster), query.clone()).await.expect_err("it is too large");
+            assert!(error.to_string().contains(&format!("{node} cannot store the copy")), "{error}");
+            cluster.disk(node).set_capacity(None);
+        }
+        let plan =
+            prepare_copy(&mut admin(&cluster), query).await.expect("the rejections have created no topic");
+        let source = plan.partitions[0].holders[0];
+        limit_space(source);
+        sleep(SETTLE).await;
+        let error =
+            copy(&mut admin(&cluster), &plan, false).await.expect_err("the leader has less space now");
+        assert!(error.to_string().contains("would erase trash entries"), "{error}");
+        cluster.disk(source).set_capacity(None);
+        copy(&mut admin(&cluster), &plan, false).await.expect("the entry exists, and the topic is empty");
     });
 }
 

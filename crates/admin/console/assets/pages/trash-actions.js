@@ -24,7 +24,7 @@ export function RemovalNotice({ removal: { records, is_complete, size_bytes, not
   const amount = is_complete ? (records ? counted : "no records at present") : records ? `${counted}, and an unknown number of others` : "an unknown number of records";
   const trash = trash_retention_ms
     ? `The trash keeps what is removed for ${format.duration(trash_retention_ms)}, unless disk space runs low.`
-    : is_restore_deferred ? "Without a Kastle controller, the console cannot undo this. The command kastle trash restore copies the records into a new topic."
+    : is_restore_deferred ? "Without a Kastle controller, the console cannot undo this. The command kastle trash restore copies the records into a new topic. It cannot copy those in remote storage."
     : trash_retention_ms === 0 ? "No trash keeps what is removed, so this cannot be undone." : "It is unknown whether the trash keeps what is removed.";
   return html`<${Notice} tone="warn" title=${`Removes ${amount}`}>${[trash, ...notes].join(" ")}<//>`;
 }

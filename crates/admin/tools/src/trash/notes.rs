@@ -49,7 +49,7 @@ pub fn describe(estimate: &Estimate) -> String {
             format!("The trash keeps them for {}, unless disk space runs low.", time::format_duration(time))
         }
         TrashRetention::Deferred => {
-            "The trash of Kastle's brokers keeps them unless disk space runs low, and can copy them into a new topic.".to_owned()
+            "The trash of Kastle's brokers keeps them unless disk space runs low, and can copy them into a new topic. Records in remote storage need a Kastle controller.".to_owned()
         }
         TrashRetention::Never => "No trash keeps them, so this cannot be undone.".to_owned(),
         TrashRetention::Unknown => "It is unknown whether a trash keeps them.".to_owned(),
@@ -134,7 +134,8 @@ pub async fn print_undo(cluster: &mut ClusterClient, command: &str, topics: &[St
         TrashRetention::Deferred => {
             print_note(format_args!(
                 "`kastle trash restore {name}` copies the records that Kastle's brokers had into a new topic, \
-                 without a deleted topic's configs and committed offsets"
+                 without a deleted topic's configs and committed offsets; for a tiered topic, records in remote storage \
+                 need a Kastle controller, and --entry selects the local ones"
             ));
         }
         TrashRetention::Never => {}

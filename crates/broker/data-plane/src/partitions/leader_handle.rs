@@ -161,6 +161,12 @@ impl LeaderHandle {
         &self.plane.options.blocking
     }
 
+    /// Returns the bytes that the log can grow by before trash entries are evicted. Blocks on the file system.
+    pub(crate) fn bytes_until_eviction(&self) -> u64 {
+        let dir = self.partition.peek().dir;
+        self.plane.bytes_until_eviction(dir)
+    }
+
     /// Returns the log's offsets, or `None` if the epoch has ended.
     pub fn offsets(&self) -> Option<LogOffsets> {
         let state = self.partition.peek();

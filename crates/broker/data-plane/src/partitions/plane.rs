@@ -215,6 +215,12 @@ impl PlaneState {
         self.dirs.check_append(dir, &self.trash, self, now)
     }
 
+    /// Returns the bytes that log directory `dir` can take before trash entries are evicted, or `u64::MAX` if that is
+    /// unknown. Blocks on the file system, and must not be called under a partition lock.
+    pub fn bytes_until_eviction(&self, dir: usize) -> u64 {
+        self.dirs.bytes_until_eviction(dir, &self.trash)
+    }
+
     /// Whether the balancer is moving the partition, or its leadership.
     pub fn is_moved_by_balancer(&self, (topic, index): PartitionKey) -> bool {
         self.options

@@ -145,6 +145,14 @@ impl LogDirs {
         })
     }
 
+    /// Measures the free space of directory `dir` above the threshold at which `trash` is evicted.
+    pub fn bytes_until_eviction(&self, dir: usize, trash: &BrokerTrash) -> u64 {
+        let Some(file_system) = self.file_systems.iter().find(|it| it.dirs.contains(&dir)) else {
+            return u64::MAX;
+        };
+        self.space.bytes_until_eviction(self.disk.as_ref(), dir, file_system.evictable_bytes(self, trash))
+    }
+
     /// Serializes the naming of logs if case is ignored. Otherwise `Orders-0` and `orders-0` could both find the
     /// name free.
     pub fn lock_names(&self) -> Option<MutexGuard<'_, ()>> {

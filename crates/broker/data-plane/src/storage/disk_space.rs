@@ -122,17 +122,29 @@ impl DiskSpace {
     /// Measures directory `dir` for the eviction of its trash. Returns `None` on an error.
     pub fn sample(&self, disk: &dyn Disk, dir: usize) -> Option<SpaceSample> {
         let dir = &self.dirs[dir];
+        Some(SpaceSample {
+            free: disk.free_bytes(&dir.path).ok()?,
+            appended: dir.sample_appended(),
+            min_free: self.min_free(dir),
+        })
+    }
+
+    /// Measures the free space of `dir` above its eviction threshold, if its file system has `evictable` bytes of trash.
+    /// Returns `u64::MAX` on an error.
+    pub fn bytes_until_eviction(&self, disk: &dyn Disk, dir: usize, evictable: u64) -> u64 {
+        let Ok(free) = disk.free_bytes(&self.dirs[dir].path) else { return u64::MAX };
+        let limit = self.eviction_limit(dir, free.saturating_add(evictable));
+        free.saturating_sub(self.min_free(&self.dirs[dir]).min(limit))
+    }
+
+    fn min_free(&self, dir: &DirSpace) -> u64 {
         let reserve = self.plausible_reserve(dir);
         let min_free = match self.trash_min_free.load(Ordering::Relaxed) {
             BEFORE_METADATA => reserve / 4,
             configured if configured < 0 => dir.default_min_free().max(reserve.saturating_mul(2)),
             configured => configured.max(reserve.saturating_mul(2)),
         };
-        Some(SpaceSample {
-            free: disk.free_bytes(&dir.path).ok()?,
-            appended: dir.sample_appended(),
-            min_free: min_free.unsigned_abs(),
-        })
+        min_free.unsigned_abs()
     }
 
     /// Returns the upper limit of the eviction threshold of `dir`, which would have `reachable` bytes free without its trash.
@@ -410,6 +422,10 @@ mod tests {
         disk_space.set_trash_min_free(5_000, 1_600);
         let limits = [5_000, 4_999, 3_199, 1_799, 0].map(|reachable| disk_space.eviction_limit(0, reachable));
         assert_eq!(limits, [5_000, 3_200, 1_800, 800, 800]);
+        assert_eq!(disk_space.bytes_until_eviction(&disk, 0, 0), 3_000);
+        disk_space.set_trash_min_free(9_000, 1_600);
+        let available = [999, 1_000].map(|evictable| disk_space.bytes_until_eviction(&disk, 0, evictable));
+        assert_eq!(available, [4_800, 0]);
     }
 
     #[test]

@@ -23,6 +23,8 @@ const NO_END: Offset = Offset::new(i64::MAX);
 pub struct EntryReader {
     /// The first offsets of the transactions that are omitted because their outcome is unknown.
     pub in_doubt: Vec<Offset>,
+    /// The size of all batches, including the omitted ones and those in a segment of the live log.
+    pub size_bytes: u64,
     trash: Arc<Trash>,
     entry: Entry,
     entries: Vec<Entry>,
@@ -65,6 +67,7 @@ impl EntryReader {
         let segments = segments.split_off(&first);
         let mut reader = Self {
             in_doubt: Vec::new(),
+            size_bytes: 0,
             trash,
             entry,
             entries,
@@ -100,6 +103,7 @@ impl EntryReader {
     fn find_outcomes(&mut self, live: Option<&Path>) -> io::Result<()> {
         let mut open = BTreeMap::new();
         while let Some((header, bytes)) = self.next_batch()? {
+            self.size_bytes += bytes.len() as u64;
             let batch = BatchRef::parse(&bytes).map_err(io::Error::other)?;
             let Some(producer) = header.producer().filter(|_| header.count > 0) else { continue };
             if let Some(marker) = EndMarker::read(&batch) {

@@ -209,7 +209,11 @@ fn trash() -> Vec<Sample> {
         sample(RestoreRecords { query: query() }, plan()),
         sample(PurgeTrash { query: query() }, with!(TrashListing { unreachable: vec![3] })),
         sample(PlanTrashCopy { query: query() }, plan()),
-        sample(CopyTrash { query: query(), partition: 1, start: 2 }, Vec::new()),
+        sample(
+            CopyTrash { query: query(), partition: 1, start: 2 },
+            TrashCopyReport { bytes: 3, warnings: Vec::new() },
+        ),
+        sample(CheckCopySpace { query: query(), bytes: 2 }, Done {}),
         sample(CommitRestore { plan: plan() }, Done {}),
         sample(CommitPurge { query: query() }, Done {}),
     ]

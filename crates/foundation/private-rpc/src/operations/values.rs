@@ -15,6 +15,15 @@ wire_struct! {
 }
 
 wire_struct! {
+    /// The result of copying one partition from the trash, or of its dry run.
+    TrashCopyReport {
+        /// An upper bound on the size of the copied batches.
+        bytes: i64,
+        warnings: Vec<String>,
+    }
+}
+
+wire_struct! {
     /// The median of the nodes' clocks.
     ClusterTime {
         /// The responder's monotonic clock, in milliseconds.

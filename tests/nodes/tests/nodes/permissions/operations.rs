@@ -92,9 +92,11 @@ fn expected(request: &AnyRequest) -> Alternatives {
         R::CheckRestart(_) | R::ReadNodeHistory(_) | R::DescribeBalancer(_) => &[&["Describe Cluster"]],
         R::ReadRecentLog(_) | R::DescribeMirrors(_) => &[&["DescribeConfigs Cluster"]],
         R::VerifyMirror(_) | R::ChangeMirror(_) => &[&["Alter Cluster"]],
-        R::RestoreTopic(_) | R::RestoreRecords(_) | R::PlanTrashCopy(_) | R::CopyTrash(_) => {
-            &[&["Read Topic t", "Delete Topic t"]]
-        }
+        R::RestoreTopic(_)
+        | R::RestoreRecords(_)
+        | R::PlanTrashCopy(_)
+        | R::CopyTrash(_)
+        | R::CheckCopySpace(_) => &[&["Read Topic t", "Delete Topic t"]],
         R::PurgeTrash(it) if it.query.topic.is_empty() => &[&["Delete Cluster"]],
         R::PurgeTrash(_) => &[&["Delete Cluster"], &["Delete Topic t"]],
         R::CheckSender(_)

@@ -148,11 +148,7 @@ impl FileSystem {
         if state.pending.shortage(merged) == 0 {
             return (Shortage::default(), Vec::new());
         }
-        let evictable: u64 = self
-            .online(dirs)
-            .flat_map(|dir| trash.dirs[dir].entries(|it| !it.is_held))
-            .map(|it| it.bytes)
-            .sum();
+        let evictable = self.evictable_bytes(dirs, trash);
         let reachable = merged.free.saturating_add(state.pending.bytes()).saturating_add(evictable);
         let limit = dirs.space.eviction_limit(samples[0].0, reachable);
         let shortage =
@@ -161,6 +157,11 @@ impl FileSystem {
         let essential =
             shortage(SpaceSample { min_free: dirs.space.essential_bytes(samples[0].0), ..merged });
         (Shortage { total: shortage(merged), essential }, short_dirs.collect())
+    }
+
+    /// Returns the size of the entries that are not held.
+    pub fn evictable_bytes(&self, dirs: &LogDirs, trash: &BrokerTrash) -> u64 {
+        self.online(dirs).flat_map(|dir| trash.dirs[dir].entries(|it| !it.is_held)).map(|it| it.bytes).sum()
     }
 
     fn take_erased_bytes(&self, trash: &BrokerTrash) -> u64 {

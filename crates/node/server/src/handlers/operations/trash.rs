@@ -13,8 +13,9 @@ use metadata::Image;
 use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
 use private_rpc::diagnosis::{RestorableTopic, RestorePlan, TrashEntry, TrashListing, TrashQuery};
 use private_rpc::operations::{
-    AnyRequest, CommitPurge, CommitRestore, CopyTrash, ListLocalTrash, ListTrash, OperationError,
-    OperationResult, PlanTrashCopy, PrivateOperation, PurgeTrash, Rejection, RestoreRecords, RestoreTopic,
+    AnyRequest, CheckCopySpace, CommitPurge, CommitRestore, CopyTrash, Done, ListLocalTrash, ListTrash,
+    OperationError, OperationResult, PlanTrashCopy, PrivateOperation, PurgeTrash, Rejection, RestoreRecords,
+    RestoreTopic, TrashCopyReport,
 };
 use quorum::migration::KASTLE_BROKER_FEATURE;
 use tokio::time::{Instant, timeout};
@@ -76,8 +77,18 @@ impl BrokerHandler for PlanTrashCopy {
     }
 }
 
+impl BrokerHandler for CheckCopySpace {
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<Done> {
+        let checked = call.broker.data.check_copy_space(self.bytes.unsigned_abs()).await;
+        checked.map(|()| Done {}).map_err(|error| {
+            let message = format!("Broker {} cannot store the copy: {error}.", call.context.node);
+            OperationError::Failed(ErrorCode::PolicyViolation, message)
+        })
+    }
+}
+
 impl BrokerHandler for CopyTrash {
-    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<Vec<String>> {
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<TrashCopyReport> {
         let audited = AuditedRequest::copy(&self).map(|it| it.begin(call.context, call.ctx));
         let copied = Cluster::of(call).copy(call.ctx, &self).await;
         audited.into_iter().for_each(|it| it.finish(copied.as_ref().err().map(|(code, _)| *code)));
@@ -180,7 +191,7 @@ impl<'a> Cluster<'a> {
         Ok(restored?)
     }
 
-    async fn copy(&self, ctx: &RequestContext, request: &CopyTrash) -> Result<Vec<String>, Rejection> {
+    async fn copy(&self, ctx: &RequestContext, request: &CopyTrash) -> Result<TrashCopyReport, Rejection> {
         let (target, partition) = (request.query.target.as_str(), request.partition);
         if TopicName::new(target).is_err()
             || model::is_internal_topic(target)
@@ -197,15 +208,17 @@ impl<'a> Cluster<'a> {
             return Err((ErrorCode::TopicAuthorizationFailed, message));
         }
         let (index, start) = (model::PartitionIndex::new(partition), model::Offset::new(request.start));
-        let in_doubt = self.broker.data.copy_trash(&request.query, index, start).await.map_err(|error| {
+        let copied = self.broker.data.copy_trash(&request.query, index, start).await;
+        let (bytes, in_doubt) = copied.map_err(|error| {
             let node = self.context.node;
             (ErrorCode::PolicyViolation, format!("Broker {node} cannot copy partition {partition}: {error}."))
         })?;
-        Ok(Vec::from_iter(in_doubt.iter().min().map(|first| {
+        let warnings = Vec::from_iter(in_doubt.iter().min().map(|first| {
             format!(
                 "Partition {partition} lacks transactions with an unknown outcome, the first at offset {first}. They stay in the trash."
             )
-        })))
+        }));
+        Ok(TrashCopyReport { bytes: i64::try_from(bytes).unwrap_or(i64::MAX), warnings })
     }
 
     async fn plan(
