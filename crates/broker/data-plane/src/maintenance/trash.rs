@@ -100,6 +100,14 @@ fn sweep(plane: &PlaneState, image: &Image, may_expire: bool, ignored: i64) -> b
         if !due.is_empty() {
             plane.remove_needed(&mut due);
         }
+        if !due.is_empty() && !may_expire {
+            // An ordinary entry may have the last segment of one whose expiry is suspended.
+            let is_suspended = |it: &Entry| plane.trash.may_be_needed(it) && if_due(it).is_none();
+            let ranked = trash.ranked(&|it: &Entry| u8::from(is_suspended(it)));
+            let needed: BTreeSet<_> =
+                ranked.into_iter().filter(|(rank, _)| *rank > 0).map(|(_, it)| it.path).collect();
+            due.retain(|it| !needed.contains(&it.path));
+        }
         let due: BTreeSet<_> = due.into_iter().map(|it| it.path).collect();
         let expired = trash.erase(|it| due.get(&it.path).and_then(|_| permit(it, None)));
         let purged = trash.erase(|it| due.get(&it.path).and_then(|_| if_due(it)));
@@ -113,4 +121,36 @@ fn sweep(plane: &PlaneState, image: &Image, may_expire: bool, ignored: i64) -> b
         has_more |= trash.sync_next(SYNCS_PER_ROUND);
     }
     has_more
+}
+
+#[cfg(test)]
+mod tests {
+    use log::trash::{Disposal, Reason};
+    use model::{Offset, TrashCause};
+
+    use super::*;
+    use crate::tests::compacted::append_tombstones;
+    use crate::tests::{Harness, TOPIC, disk, partition, run, topic};
+
+    #[test]
+    fn an_entry_with_the_records_of_an_earlier_one_does_not_expire_before_it() {
+        run(async {
+            let mut harness = Harness::open(&disk(), true).await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
+            let plane = harness.data.plane.clone();
+            let replica = plane.partitions().remove(0);
+            append_tombstones(replica.write().log.as_mut().expect("it is online"));
+            for (start, cause) in [(1, TrashCause::RecordsDeleted), (3, TrashCause::Unconfirmed)] {
+                let (mut state, disposal) = (replica.write(), Disposal::Trash(Reason::new(cause, "")));
+                let log = state.log.as_mut().expect("it is online");
+                log.delete_segments_below(Offset::new(start), &disposal).expect("no fault");
+            }
+            plane.trash.context.update(Duration::ZERO, 0);
+            let dir = replica.peek().dir;
+            for (may_expire, remaining) in [(false, 2), (true, 0)] {
+                sweep(&plane, &plane.options.published.get().image, may_expire, i64::MIN);
+                assert_eq!(plane.trash.dirs[dir].entries(|_| true).len(), remaining);
+            }
+        });
+    }
 }

@@ -306,9 +306,7 @@ impl LeaderHandle {
         let reason = &Reason::new(model::TrashCause::RecordsDeleted, "");
         let disposal =
             Proposal::DeleteRecords { topic: self.partition.name.topic.as_str(), reason }.disposal();
-        if let Err(error) =
-            log.skip_leading_gap(offset).and_then(|()| log.advance_start_offset(offset, &disposal))
-        {
+        if let Err(error) = log.advance_start_offset(offset, &disposal) {
             state.fail_if_poisoned();
             return Err(LeaderHandleError::Log(error.into()));
         }

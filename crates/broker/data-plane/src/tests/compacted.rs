@@ -1,6 +1,6 @@
 //! Builds a compacted log with several segments.
 
-use model::{LeaderEpoch, Offset, Timestamp};
+use model::{LeaderEpoch, Timestamp};
 use record_schemas::metadata::{ConfigRecord, MetadataRecord};
 use records::batch::{BatchBuilder, NewRecord};
 
@@ -13,11 +13,11 @@ pub(crate) fn compaction_configs(topic: &str) -> Vec<MetadataRecord> {
     [("cleanup.policy", "compact"), ("internal.segment.bytes", "100")].map(record).into()
 }
 
-/// Appends and syncs a tombstone at each of the offsets 0 to 2, with different keys.
+/// Appends and syncs three tombstones with different keys.
 pub(crate) fn append_tombstones(log: &mut log::Log) {
     let timestamp = Timestamp::new(1);
-    for (offset, key) in [(0, "a"), (1, "b"), (2, "c")] {
-        let mut builder = BatchBuilder::new(Offset::new(offset), LeaderEpoch::new(0));
+    for key in ["a", "b", "c"] {
+        let mut builder = BatchBuilder::new(log.end_offset(), LeaderEpoch::new(0));
         builder.push(&NewRecord { timestamp, key: Some(key.as_bytes()), ..NewRecord::default() });
         let mut bytes = Vec::new();
         builder.finish(&mut bytes).expect("no codec");

@@ -28,7 +28,7 @@ use crate::index::{IndexEntry, TimeEntry};
 pub enum CleanerStep {
     /// The step read and wrote this many bytes.
     Progress(u64),
-    /// A cleaned segment is ready to be swapped in. The pass can continue whether or not the swap succeeds.
+    /// A cleaned segment is ready to be swapped in. If the swap fails, the pass must be aborted.
     Swap(Box<CleanedSegment>),
     /// The pass is complete.
     Done(CleanerStats),
@@ -115,6 +115,12 @@ impl CleanerPass {
             Some(CleanerPhase::Writing(group)) => self.write_step(group),
             None => Ok(CleanerStep::Done(self.report)),
         }
+    }
+
+    /// Returns the size of the batches that the pass may still rewrite.
+    pub fn remaining_bytes(&self) -> u64 {
+        let total: u64 = self.view.segments.iter().map(|it| u64::from(it.size)).sum();
+        total.saturating_sub(self.report.bytes_before)
     }
 
     /// Removes the partially written segment, if any.
@@ -295,7 +301,7 @@ impl CleanerPass {
         let sources = self.view.segments[group.sources].to_vec();
         let cleaned = group.writer.finish(
             sources,
-            self.view.truncations,
+            &self.view,
             group.has_legacy,
             group.tombstone_end,
             first_changed,

@@ -34,6 +34,8 @@ pub struct CleanedSegment {
     pub(crate) sources: Vec<SourceSegment>,
     /// The log's truncation count at the start of the pass.
     pub(crate) truncations: u64,
+    /// The end of the records that the pass retains for trash entries.
+    pub(crate) trash_end: Offset,
     /// Whether the replaced segments have messages of format 0 or 1, so that this one may end before them.
     pub(crate) has_legacy: bool,
     /// The offset after the last tombstone or marker that it omits because of its age, or 0.
@@ -81,7 +83,7 @@ impl SegmentWriter {
     pub(super) fn finish(
         mut self,
         sources: Vec<SourceSegment>,
-        truncations: u64,
+        view: &LogView,
         has_legacy: bool,
         tombstone_end: Offset,
         first_changed: Offset,
@@ -100,7 +102,8 @@ impl SegmentWriter {
             dir,
             segment,
             sources,
-            truncations,
+            truncations: view.truncations,
+            trash_end: view.trash_end,
             has_legacy,
             tombstone_end,
             first_changed,

@@ -118,7 +118,7 @@ impl Log {
             dir: self.dir.clone(),
             options: self.config.clone(),
             segments,
-            trash_end: self.trash.preceding_end(self.topic_id).min(self.start_offset),
+            trash_end: self.trash_end(),
             first_dirty: cleanable.first_dirty,
             end: cleanable.end,
             clean_modified,
@@ -128,6 +128,11 @@ impl Log {
             aborted,
         };
         Ok(CleanerPass::new(view, limits, *rules, now))
+    }
+
+    /// Returns the offset below which the records belong to trash entries.
+    fn trash_end(&self) -> Offset {
+        self.trash.preceding_end(self.topic_id).min(self.start_offset)
     }
 
     /// Whether the log was neither truncated nor moved since the pass started.
@@ -146,11 +151,17 @@ impl Log {
         is_unchanged
     }
 
-    /// Starts to swap in a cleaned segment. Returns false if retention or truncation has changed the segments
+    /// Starts to swap in a cleaned segment. Returns false if a deletion or truncation has changed the segments
     /// that it replaces. Otherwise the caller must call [`CleanedSegment::sync_dir`] and then [`Log::finish_swap`].
     pub fn begin_swap(&mut self, cleaned: &CleanedSegment, disposal: &Disposal) -> Result<bool, LogError> {
         self.prepare_write()?;
         let Some(range) = self.replaced_range(cleaned) else { return Ok(false) };
+        // It may omit records that went to the trash during the pass. Formats 0 and 1 store only a batch's last offset.
+        let first_changed =
+            if cleaned.has_legacy { cleaned.segment.base_offset } else { cleaned.first_changed };
+        if self.trash_end() > cleaned.trash_end.max(first_changed) {
+            return Ok(false);
+        }
         if cleaned.has_legacy {
             self.raise_compacted_end(self.segments[range.end].base_offset)?;
         }

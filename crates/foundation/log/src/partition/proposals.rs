@@ -34,7 +34,10 @@ impl Log {
         evidence: &Evidence,
     ) -> Result<(), LogError> {
         self.confirm_start_offset(start);
-        self.skip_leading_gap(start)?;
+        if self.is_leading_gap(start) {
+            let reason = &Reason::new(TrashCause::FollowedLeader, "");
+            return self.advance_start_offset(start, &Proposal::Other { is_empty: true, reason }.disposal());
+        }
         let age_ms = rules.retention.settled().age.and_then(|age| i64::try_from(age.as_millis()).ok());
         let retained_from =
             age_ms.map(|age| Timestamp::new(evidence.time.confirmed.get().saturating_sub(age).max(0)));
@@ -42,21 +45,6 @@ impl Log {
             decide(Proposal::FollowedStart { records, rules }, evidence)
         })?;
         plan.iter().try_for_each(|(start, disposal)| self.advance_start_offset(*start, disposal))
-    }
-
-    /// Advances the log start offset from 0 to `start` if the first batch starts there, as in a copy of a trash entry.
-    /// That removes no record, so it creates no entry.
-    pub fn skip_leading_gap(&mut self, start: Offset) -> Result<(), LogError> {
-        let is_empty = self.start_offset == Offset::ZERO
-            && start > Offset::ZERO
-            && self
-                .batch_at(Offset::ZERO)?
-                .is_some_and(|it| it.base_offset == start && !it.is_legacy_wrapper());
-        if !is_empty {
-            return Ok(());
-        }
-        let reason = &Reason::new(TrashCause::RecordsDeleted, "");
-        self.advance_start_offset(start, &Proposal::Other { is_empty, reason }.disposal())
     }
 
     /// Returns the size of the batches that end at or before `end`, from the first segment on.

@@ -25,7 +25,7 @@ impl Log {
         }
         // After a failed segment deletion, deleting the next segment would leave a gap.
         self.prepare_write()?;
-        if disposal.reason().is_some() {
+        if disposal.reason().is_some() && !self.is_leading_gap(start) {
             let uncommitted = self.uncommitted_across(start);
             let recorded =
                 self.trash.record_start(&self.removed(self.start_offset, start, uncommitted), disposal);
@@ -34,6 +34,14 @@ impl Log {
         self.start_offset = start;
         self.epochs.truncate_from_start(start);
         self.delete_leading_segments()
+    }
+
+    /// Whether the log starts at 0 and its first batch at `end`, as after compaction or in a copy of a trash entry.
+    /// Deleting these offsets removes no record, so it creates no entry.
+    pub(super) fn is_leading_gap(&mut self, end: Offset) -> bool {
+        self.start_offset == Offset::ZERO
+            && end > Offset::ZERO
+            && matches!(self.batch_at(Offset::ZERO), Ok(Some(it)) if it.base_offset == end && !it.is_legacy_wrapper())
     }
 
     /// Notes that the records below `start` were deleted on purpose, if this log already lacks them.

@@ -44,7 +44,7 @@ impl Trash {
     }
 
     /// Returns each entry with the highest rank of the entries whose records it has.
-    fn ranked(&self, rank: &impl Fn(&Entry) -> u8) -> Vec<(u8, Entry)> {
+    pub fn ranked(&self, rank: &impl Fn(&Entry) -> u8) -> Vec<(u8, Entry)> {
         let all: Vec<(u8, Entry)> = self.entries(|_| true).into_iter().map(|it| (rank(&it), it)).collect();
         let mut result = Vec::new();
         for of_partition in all.chunk_by(|one, other| one.1.partition == other.1.partition) {

@@ -3,6 +3,10 @@
 //! The partition lock is held only to take a snapshot of the log and for the renames of each swap. Reads,
 //! writes and syncs happen outside it. The pass is aborted between steps if the node stops, the topic's
 //! compaction settings change, its metadata is not current, or the log is removed.
+//!
+//! After a recent change of the settings, the replaced segments stay in the trash, so a pass only uses disk space. It
+//! waits if that could evict trash entries. On a disk that is already below the threshold it runs, so that eviction can
+//! free the space of the replaced segments.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +33,7 @@ pub enum PassOutcome {
     Cleaned { to: Offset },
     /// The pass was aborted, and may be retried soon.
     Aborted,
-    /// The disk is full, or file descriptors are exhausted.
+    /// The disk has too little space, or file descriptors are exhausted.
     OutOfResources,
     /// The log is uncleanable.
     Uncleanable,
@@ -56,13 +60,24 @@ async fn run_pass(
     limits: CleanerLimits,
     throttle: &CleanerThrottle,
 ) -> PassOutcome {
-    let (blocking, started) = (&plane.options.blocking, Instant::now());
     let (owner, time) = (partition.clone(), plane.options.clock.agreed());
-    let (mut cleaning, rules) = match blocking.run(move || begin(&owner, plan, horizon, limits, time)).await {
-        Ok(Some(begun)) => begun,
-        Ok(None) => return PassOutcome::Aborted,
-        Err(error) => return handle_log_error(partition, &error),
-    };
+    match plane.options.blocking.run(move || begin(&owner, plan, horizon, limits, time)).await {
+        Ok(Some((cleaning, rules))) => run_steps(plane, partition, cleaning, rules, throttle).await,
+        Ok(None) => PassOutcome::Aborted,
+        Err(error) => handle_log_error(partition, &error),
+    }
+}
+
+async fn run_steps(
+    plane: &Arc<PlaneState>,
+    partition: &Arc<Partition>,
+    mut cleaning: CleanerPass,
+    rules: CompactionConfig,
+    throttle: &CleanerThrottle,
+) -> PassOutcome {
+    let (blocking, started) = (&plane.options.blocking, Instant::now());
+    let avoids_eviction =
+        has_recent_change(plane, partition) && bytes_until_eviction(plane, partition).await > 0;
     let mut must_wait = false;
     loop {
         if must_wait
@@ -76,6 +91,17 @@ async fn run_pass(
         if plane.dirs.space.level(partition.peek().dir) == SpaceLevel::Critical {
             blocking.run(move || cleaning.abort()).await;
             tracing::warn!(partition = %partition.name, "not enough disk space to compact a log; retrying in a minute");
+            return PassOutcome::OutOfResources;
+        }
+        // Checked at each step, because other passes and producers use the same space.
+        let needed_bytes = if avoids_eviction { cleaning.remaining_bytes() } else { 0 };
+        if needed_bytes > 0 && bytes_until_eviction(plane, partition).await < needed_bytes {
+            blocking.run(move || cleaning.abort()).await;
+            tracing::warn!(
+                partition = %partition.name, needed_bytes,
+                "postponing compaction after a config change, because it could evict trash entries; add disk \
+                 space, or wait for log.trash.retention.ms"
+            );
             return PassOutcome::OutOfResources;
         }
         let (returned, step) = blocking
@@ -111,6 +137,18 @@ async fn run_pass(
     }
 }
 
+/// Whether a recent change of the settings moves all replaced segments to the trash.
+fn has_recent_change(plane: &PlaneState, partition: &Partition) -> bool {
+    let state = partition.peek();
+    !plane.trash.retention().is_zero()
+        && plane.trash.observe(partition.key.0, &state.settings).compaction.is_some()
+}
+
+async fn bytes_until_eviction(plane: &Arc<PlaneState>, partition: &Partition) -> u64 {
+    let (shared, dir) = (plane.clone(), partition.peek().dir);
+    plane.options.blocking.run(move || shared.bytes_until_eviction(dir)).await
+}
+
 fn is_compacted_by(partition: &Partition, rules: CompactionConfig) -> bool {
     let state = partition.peek();
     state.log.is_some() && state.settings.compaction() == Some(rules)
@@ -143,8 +181,8 @@ fn begin(
     log.begin_cleaning(&cleanable, &adjusted, limits, time.confirmed).map(|pass| Some((pass, rules)))
 }
 
-/// Swaps in a cleaned segment, unless the log or its `rules` have changed. Returns false if the removal has to
-/// wait. The pass must then end, or it could remove the tombstone of a value that has stayed.
+/// Swaps in a cleaned segment, unless the log or its `rules` have changed. Returns false if the old segments
+/// stay. The pass must then end, or it could remove the tombstone of a value that has stayed.
 fn swap(
     plane: &PlaneState,
     partition: &Partition,
@@ -186,17 +224,17 @@ fn swap(
         state.fail_if_poisoned();
         if !matches!(result, Ok(true)) {
             cleaned.discard();
-            return result.map(|_| true);
+            return result;
         }
     }
     // Sync outside the lock, so that reads and writes continue.
     let synced = cleaned.sync_dir();
     let mut state = partition.write();
-    let Some(log) = &mut state.log else { return Ok(true) };
+    let Some(log) = &mut state.log else { return Ok(false) };
     let swapped = log.finish_swap(cleaned, synced);
     plane.schedule_deletes(&mut state);
     state.fail_if_poisoned();
-    swapped.map(|_| true)
+    swapped
 }
 
 fn end(partition: &Partition, cleaning: &CleanerPass, report: CleanerStats) -> PassOutcome {
@@ -263,23 +301,29 @@ fn handle_log_error(partition: &Partition, error: &LogError) -> PassOutcome {
 
 #[cfg(test)]
 mod tests {
-    use model::Timestamp;
+    use log::trash::{Disposal, Reason};
+    use model::{Timestamp, TrashCause};
     use record_schemas::metadata::PartitionChangeRecord;
 
     use super::*;
     use crate::tests::compacted::{append_tombstones, compaction_configs};
     use crate::tests::{Harness, TOPIC, disk, partition, run, topic};
 
-    /// Cleans the first segment at the time `now`, as if every replica had its tombstone.
-    fn clean_first_segment(replica: &Partition, now: Timestamp) -> CleanedSegment {
-        let (mut state, end) = (replica.write(), Offset::new(1));
+    /// Starts a pass over the first segment at the time `now`, as if every replica had its tombstones.
+    fn begin_first_segment(replica: &Partition, now: Timestamp) -> CleanerPass {
+        let mut state = replica.write();
+        let end = state.log.as_ref().and_then(|log| log.base_offsets().nth(1)).expect("two segments");
         let rules = state.settings.compaction().expect("it is compacted");
         let rules =
             CompactionConfig { replicated_offset: end, tombstone_retention: Duration::from_secs(1), ..rules };
         let limits = CleanerLimits { map_bytes: 1 << 16, load_factor: 0.9, step_bytes: 1 << 16 };
         let log = state.log.as_mut().expect("it is online");
         let range = log.cleanable(&rules, None, end, now).expect("no fault");
-        let mut pass = log.begin_cleaning(&range, &rules, limits, now).expect("no fault");
+        log.begin_cleaning(&range, &rules, limits, now).expect("no fault")
+    }
+
+    fn clean_first_segment(replica: &Partition, now: Timestamp) -> CleanedSegment {
+        let mut pass = begin_first_segment(replica, now);
         loop {
             match pass.step().expect("no fault") {
                 CleanerStep::Progress(_) => {}
@@ -287,6 +331,66 @@ mod tests {
                 CleanerStep::Done(_) => panic!("the pass changed no segment"),
             }
         }
+    }
+
+    /// Writes a closed segment with three tombstones, and then turns compaction on.
+    async fn enable_compaction(harness: &mut Harness) -> (Arc<Partition>, CompactionConfig) {
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
+        let replica = harness.data.plane.partitions().remove(0);
+        assert!(!has_recent_change(&harness.data.plane, &replica));
+        append_tombstones(replica.write().log.as_mut().expect("it is online"));
+        harness.apply_records(compaction_configs("t")).await;
+        append_tombstones(replica.write().log.as_mut().expect("it is online"));
+        let rules = replica.peek().settings.compaction().expect("it is compacted");
+        (replica, rules)
+    }
+
+    #[test]
+    fn a_pass_after_a_change_waits_only_if_it_could_cause_an_eviction() {
+        for (free, is_trash_on, waits) in
+            [(200_000, true, false), (100_100, true, true), (100_100, false, false), (90_000, true, false)]
+        {
+            run(async {
+                let disk = disk();
+                let mut harness = Harness::open(&disk, true).await;
+                let (replica, rules) = enable_compaction(&mut harness).await;
+                let plane = &harness.data.plane;
+                if !is_trash_on {
+                    plane.trash.context.update(Duration::ZERO, 0);
+                }
+                let pass = begin_first_segment(&replica, Timestamp::new(1_000));
+                // The default threshold is a tenth of the disk.
+                let filler =
+                    vec![0; usize::try_from(1_000_000 - free - disk.used_bytes()).expect("it is small")];
+                disk::write_atomically(&disk, std::path::Path::new("/a/filler"), &filler).expect("no fault");
+                disk.set_capacity(Some(1_000_000));
+                plane.dirs.space.measure(&disk);
+                let outcome = run_steps(plane, &replica, pass, rules, &CleanerThrottle::default()).await;
+                assert_eq!(matches!(outcome, PassOutcome::OutOfResources), waits, "{free}");
+                assert_eq!(matches!(outcome, PassOutcome::Cleaned { .. }), !waits, "{free}");
+            });
+        }
+    }
+
+    #[test]
+    fn a_pass_ends_if_records_that_it_changes_go_to_the_trash_meanwhile() {
+        run(async {
+            let mut harness = Harness::open(&disk(), true).await;
+            let (replica, rules) = enable_compaction(&mut harness).await;
+            let disposal = Disposal::Trash(Reason::new(TrashCause::RecordsDeleted, ""));
+            // The second pass knows of the entry from its start.
+            for is_swapped in [false, true] {
+                let cleaned = clean_first_segment(&replica, Timestamp::new(1_000));
+                let mut state = replica.write();
+                let log = state.log.as_mut().expect("it is online");
+                log.advance_start_offset(Offset::new(1), &disposal).expect("no fault");
+                drop(state);
+                assert_eq!(
+                    swap(&harness.data.plane, &replica, cleaned, rules).expect("no fault"),
+                    is_swapped
+                );
+            }
+        });
     }
 
     #[test]

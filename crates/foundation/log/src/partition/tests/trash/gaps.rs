@@ -153,3 +153,15 @@ fn gaps_of_compaction_within_segments_are_read() {
         assert_eq!(count_batches(&trash).expect("it is intact"), expected);
     }
 }
+
+#[test]
+fn deleting_only_a_leading_gap_creates_no_entry() {
+    for (start, has_entry) in [(1, false), (2, true)] {
+        let file = path(0, ".log");
+        let disk =
+            write_log(|disk| write_atomically(disk, &file, &read(disk, &file)[69..]).expect("no fault"));
+        let (mut log, trash) = open_at(&disk, 0).expect("no fault");
+        delete_below(&mut log, &[start]);
+        assert_eq!((log.start_offset().get(), trash.has(|_| true)), (start, has_entry));
+    }
+}
