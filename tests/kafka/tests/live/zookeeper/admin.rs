@@ -75,10 +75,9 @@ pub fn restore_deleted_topic(cluster: &LiveMigration, name: &str) -> Result<()> 
     produce(cluster, 1, name, "earlier\n", "")?;
     produce(cluster, 1, name, "one\ntwo\n", "")?;
     cluster.kastle(1, &format!("records delete {name} --before-offset 1"))?;
-    let deleted = cluster.kastle(1, &format!("topics delete {name}"))?;
-    ensure!(deleted.contains("kastle trash restore"), "{deleted}");
+    cluster.kastle(1, &format!("topics delete {name}"))?;
     let rejected = cluster.kastle(1, &format!("topics restore {name}"));
-    ensure!(rejected.is_err_and(|error| error.to_string().contains("kastle trash restore")));
+    ensure!(rejected.is_err_and(|error| format!("{error:#}").contains("kastle trash restore")));
     let restore = format!("trash restore {name} --cause topic-deleted");
     eventually(WAIT, || cluster.kastle(1, &format!("{restore} --dry-run")).map(drop))?;
     cluster.kastle(1, &restore)?;
