@@ -28,7 +28,7 @@ use crate::index::{IndexEntry, TimeEntry};
 pub enum CleanerStep {
     /// The step read and wrote this many bytes.
     Progress(u64),
-    /// A cleaned segment is ready to be swapped in. If the swap fails, the pass must be aborted.
+    /// A cleaned segment is ready to be swapped in. If the swap fails, later swaps must not remove tombstones.
     Swap(Box<CleanedSegment>),
     /// The pass is complete.
     Done(CleanerStats),

@@ -57,6 +57,14 @@ impl CleanedOffsets {
             if let Some(offset) =
                 self.unclaimed.get_mut(dir).and_then(|unclaimed| unclaimed.remove(&partition.name))
             {
+                // The entry may be older than a restore in place. Without a pass over all records, a tombstone
+                // could expire while a restored value of its key stays.
+                let is_restored = partition
+                    .peek()
+                    .log
+                    .as_ref()
+                    .is_some_and(|log| !matches!(log.restored_epoch(), Ok(None)));
+                let offset = if is_restored { Offset::ZERO } else { offset };
                 let name = partition.name.clone();
                 self.lines.entry(partition.key).or_insert(CleanedEntry { dir, name, offset });
             }
@@ -99,5 +107,40 @@ impl CleanedOffsets {
             }
         };
         blocking.run(work).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::LeaderEpoch;
+
+    use super::*;
+    use crate::tests::{Harness, TOPIC, disk, partition, run, topic};
+
+    #[test]
+    fn a_restored_log_is_dirty_after_a_restart() {
+        run(async {
+            let mut harness = Harness::open(&disk(), true).await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
+            let plane = &harness.data.plane;
+            let replica = plane.partitions().remove(0);
+            let mut stored = CleanedOffsets::read(plane);
+            stored.set(&replica, Offset::new(3));
+            stored.write(plane).await;
+            let reload = || {
+                let mut offsets = CleanedOffsets::read(plane);
+                offsets.update_partitions(&plane.partitions());
+                offsets.get(replica.key)
+            };
+            assert_eq!(reload(), Some(Offset::new(3)));
+            replica
+                .peek()
+                .log
+                .as_ref()
+                .expect("it is online")
+                .mark_restored(LeaderEpoch::new(1))
+                .expect("no fault");
+            assert_eq!(reload(), Some(Offset::ZERO));
+        });
     }
 }

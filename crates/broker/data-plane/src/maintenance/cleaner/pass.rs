@@ -78,10 +78,9 @@ async fn run_steps(
     let (blocking, started) = (&plane.options.blocking, Instant::now());
     let avoids_eviction =
         has_recent_change(plane, partition) && bytes_until_eviction(plane, partition).await > 0;
-    let mut must_wait = false;
+    let mut has_skipped = false;
     loop {
-        if must_wait
-            || plane.stop.is_cancelled()
+        if plane.stop.is_cancelled()
             || !is_compacted_by(partition, rules)
             || !has_current_metadata(plane, partition)
         {
@@ -104,20 +103,19 @@ async fn run_steps(
             );
             return PassOutcome::OutOfResources;
         }
-        let (returned, step) = blocking
-            .background()
-            .run(move || {
-                let step = cleaning.step();
-                (cleaning, step)
-            })
-            .await;
+        let work = move || (cleaning.step(), cleaning);
+        let (step, returned) = blocking.background().run(work).await;
         cleaning = returned;
         match step {
             Ok(CleanerStep::Progress(bytes)) => throttle.wait(bytes).await,
+            Ok(CleanerStep::Swap(cleaned)) if has_skipped && cleaned.tombstone_end > Offset::ZERO => {
+                blocking.run(move || cleaned.discard()).await;
+            }
+            Ok(CleanerStep::Done(_)) if has_skipped => return PassOutcome::Aborted,
             Ok(CleanerStep::Swap(cleaned)) => {
                 let (shared, owner) = (plane.clone(), partition.clone());
                 match blocking.run(move || swap(&shared, &owner, *cleaned, rules)).await {
-                    Ok(may_continue) => must_wait = !may_continue,
+                    Ok(is_swapped) => has_skipped |= !is_swapped,
                     Err(error) => return handle_log_error(partition, &error),
                 }
             }
@@ -182,7 +180,8 @@ fn begin(
 }
 
 /// Swaps in a cleaned segment, unless the log or its `rules` have changed. Returns false if the old segments
-/// stay. The pass must then end, or it could remove the tombstone of a value that has stayed.
+/// stay. The pass must then neither remove tombstones, whose values may have stayed, nor mark its range as clean.
+/// It continues, because the log start offset may advance during every pass.
 fn swap(
     plane: &PlaneState,
     partition: &Partition,
@@ -373,7 +372,30 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_ends_if_records_that_it_changes_go_to_the_trash_meanwhile() {
+    fn a_pass_compacts_the_other_segments_if_the_log_start_advances() {
+        run(async {
+            let mut harness = Harness::open(&disk(), true).await;
+            let (replica, rules) = enable_compaction(&mut harness).await;
+            let (pass, before) = {
+                let (mut state, now) = (replica.write(), Timestamp::new(1_000));
+                let log = state.log.as_mut().expect("it is online");
+                append_tombstones(log);
+                let limits = CleanerLimits { map_bytes: 1 << 16, load_factor: 0.9, step_bytes: 1 << 16 };
+                let range = log.cleanable(&rules, None, Offset::new(9), now).expect("no fault");
+                let pass = log.begin_cleaning(&range, &rules, limits, now).expect("no fault");
+                let disposal = Disposal::Trash(Reason::new(TrashCause::RecordsDeleted, ""));
+                log.advance_start_offset(Offset::new(1), &disposal).expect("no fault");
+                (pass, log.size_bytes())
+            };
+            let outcome =
+                run_steps(&harness.data.plane, &replica, pass, rules, &CleanerThrottle::default()).await;
+            assert!(matches!(outcome, PassOutcome::Aborted));
+            assert_ne!(replica.peek().log.as_ref().expect("it is online").size_bytes(), before);
+        });
+    }
+
+    #[test]
+    fn a_swap_fails_if_records_that_it_changes_go_to_the_trash_meanwhile() {
         run(async {
             let mut harness = Harness::open(&disk(), true).await;
             let (replica, rules) = enable_compaction(&mut harness).await;
