@@ -74,7 +74,8 @@ fn three_brokers_go_to_kastle_one_at_a_time_and_lose_their_zookeeper() -> Result
             }
         }
         admin::change_everything(&cluster, 2, "before")?;
-        admin::restore_deleted_topic(&cluster, "joined-trash")?;
+        let deleted = admin::restore_deleted_topic(&cluster, "joined-trash")?;
+        ensure!(deleted.contains("kastle trash restore"), "{deleted}");
         let (open, leaders) = (OpenTransaction::begin(&cluster, "switch")?, requests::leaders(&cluster, 1)?);
         page::run(&mut cluster, "3. Switch", 2)?;
         ensure!(cluster.await_phase(3)? == "switched");

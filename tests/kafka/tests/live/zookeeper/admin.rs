@@ -70,12 +70,13 @@ pub fn reassign(cluster: &LiveMigration, name: &str) -> Result<()> {
 }
 
 /// Deletes a topic of broker 1, which runs Kastle, and copies its records from the trash to all brokers.
-pub fn restore_deleted_topic(cluster: &LiveMigration, name: &str) -> Result<()> {
+/// Returns the output of the deletion.
+pub fn restore_deleted_topic(cluster: &LiveMigration, name: &str) -> Result<String> {
     requests::create_on(cluster, name, &[1])?;
     produce(cluster, 1, name, "earlier\n", "")?;
     produce(cluster, 1, name, "one\ntwo\n", "")?;
     cluster.kastle(1, &format!("records delete {name} --before-offset 1"))?;
-    cluster.kastle(1, &format!("topics delete {name}"))?;
+    let deleted = cluster.kastle(1, &format!("topics delete {name}"))?;
     let rejected = cluster.kastle(1, &format!("topics restore {name}"));
     ensure!(rejected.is_err_and(|error| format!("{error:#}").contains("kastle trash restore")));
     let restore = format!("trash restore {name} --cause topic-deleted");
@@ -83,7 +84,8 @@ pub fn restore_deleted_topic(cluster: &LiveMigration, name: &str) -> Result<()> 
     cluster.kastle(1, &restore)?;
     let read = cluster.kastle(1, &format!("consume {name}-restored --from-beginning -e"))?;
     ensure!(read == "one\ntwo\n", "the copy has {read:?}");
-    cluster.await_same_logs(&format!("{name}-restored-0"), &IDS)
+    cluster.await_same_logs(&format!("{name}-restored-0"), &IDS)?;
+    Ok(deleted)
 }
 
 /// Produces `lines`. `options` is empty or starts with a space.
