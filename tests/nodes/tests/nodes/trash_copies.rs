@@ -261,7 +261,8 @@ fn a_copy_starts_at_its_first_committed_record() {
 #[test]
 fn a_copy_takes_no_broker_below_the_eviction_threshold() {
     run(async {
-        let cluster = Cluster::start_configured(1, 3, "log.trash.min.free.bytes=10000000\n").await;
+        let config = "log.trash.min.free.bytes=10000000\nlog.dir.reserve.bytes=100000\n";
+        let cluster = Cluster::start_configured(1, 3, config).await;
         let client = cluster.client(2).await;
         create_on(&client, "t", &[2, 3], &[("retention.ms", "-1")]).await;
         sleep(SETTLE).await;
