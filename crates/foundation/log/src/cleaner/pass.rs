@@ -28,7 +28,7 @@ use crate::index::{IndexEntry, TimeEntry};
 pub enum CleanerStep {
     /// The step read and wrote this many bytes.
     Progress(u64),
-    /// A cleaned segment is ready to be swapped in. If the swap fails, later swaps must not remove tombstones.
+    /// A cleaned segment is ready to be swapped in. If the swap fails, the pass must be aborted.
     Swap(Box<CleanedSegment>),
     /// The pass is complete.
     Done(CleanerStats),
@@ -98,7 +98,7 @@ impl CleanerPass {
         Self {
             limits,
             map: OffsetMap::new(limits.map_bytes, limits.load_factor, keys),
-            transactions: CleanedTransactionMetadata::new(&view.aborted),
+            transactions: CleanedTransactionMetadata::new(&view),
             now,
             rules,
             phase: Some(CleanerPhase::Mapping { segment, reader: None }),
@@ -169,7 +169,7 @@ impl CleanerPass {
         let mapped_end = self.map.latest_offset().map_or(self.view.first_dirty, Offset::next);
         self.report.first_dirty = mapped_end.max(self.view.first_dirty);
         self.report.keys = self.map.len();
-        self.transactions = CleanedTransactionMetadata::new(&self.view.aborted);
+        self.transactions = CleanedTransactionMetadata::new(&self.view);
         self.phase = Some(CleanerPhase::Choosing { segment: 0 });
     }
 

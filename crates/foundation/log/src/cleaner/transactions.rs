@@ -5,6 +5,9 @@
 //! `delete.retention.ms` later. Removing it earlier would leave an open transaction that blocks
 //! `read_committed` consumers forever.
 //!
+//! A restore can bring back batches from the trash that the pass does not read. While the trash has such batches, the
+//! first marker of each producer stays, and so does the index entry of an aborted transaction that starts among them.
+//!
 //! The caller must pass every batch in offset order.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -12,13 +15,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use model::{Offset, ProducerId};
 use records::batch::{BatchHeader, BatchRef, EndMarker};
 
+use crate::cleaner::LogView;
 use crate::transactions::AbortedTxn;
 
 /// An aborted transaction whose marker the pass has not reached yet.
 struct OngoingAbortedTxn {
     transaction: AbortedTxn,
     has_batches: bool,
-    /// The offset of its first batch that is retained, without records.
+    /// The offset of its first batch that is retained, without records or in the trash.
     first_retained: Option<Offset>,
 }
 
@@ -31,15 +35,27 @@ pub(super) struct CleanedTransactionMetadata {
     ongoing_other: BTreeSet<ProducerId>,
     /// Aborted transactions with a retained batch. They form the new transaction index.
     retained: Vec<AbortedTxn>,
+    /// The end of the batches that only the trash has.
+    trash_end: Offset,
+    /// Producers with a marker before the current position. Tracked only if the trash has records.
+    ended: BTreeSet<ProducerId>,
 }
 
 impl CleanedTransactionMetadata {
     /// Creates the state from all aborted transactions in the cleaned range.
-    pub(super) fn new(aborted: &[AbortedTxn]) -> Self {
-        let mut upcoming: Vec<AbortedTxn> = aborted.to_vec();
+    pub(super) fn new(view: &LogView) -> Self {
+        let trash_end = view.segments.first().map_or(Offset::ZERO, |it| it.base_offset).min(view.trash_end);
+        let mut upcoming: Vec<AbortedTxn> = view.aborted.clone();
         upcoming.sort_by_key(|transaction| transaction.first_offset);
         let (aborted, ongoing_other) = (BTreeMap::new(), BTreeSet::new());
-        Self { upcoming: upcoming.into(), aborted, ongoing_other, retained: Vec::new() }
+        Self {
+            upcoming: upcoming.into(),
+            aborted,
+            ongoing_other,
+            retained: Vec::new(),
+            trash_end,
+            ended: BTreeSet::new(),
+        }
     }
 
     /// Whether a data batch belongs to an aborted transaction.
@@ -77,7 +93,8 @@ impl CleanedTransactionMetadata {
         let (Some(marker), Some(producer)) = (EndMarker::read(batch), batch.header.producer()) else {
             return false;
         };
-        let had_other_batches = self.ongoing_other.remove(&producer.id);
+        let may_start_in_trash = self.trash_end > Offset::ZERO && self.ended.insert(producer.id);
+        let had_other_batches = self.ongoing_other.remove(&producer.id) || may_start_in_trash;
         if marker.commit {
             return !had_other_batches;
         }
@@ -98,7 +115,9 @@ impl CleanedTransactionMetadata {
     fn advance_to(&mut self, offset: Offset) {
         while let Some(transaction) = self.upcoming.pop_front_if(|next| next.first_offset <= offset) {
             if transaction.last_offset >= offset {
-                let ongoing = OngoingAbortedTxn { transaction, has_batches: false, first_retained: None };
+                let has_batches = transaction.first_offset < self.trash_end;
+                let first_retained = has_batches.then_some(transaction.first_offset);
+                let ongoing = OngoingAbortedTxn { transaction, has_batches, first_retained };
                 self.aborted.entry(transaction.producer).or_insert(ongoing);
             }
         }

@@ -28,7 +28,7 @@ mod quorum_recovery;
 mod recovery;
 mod repair;
 mod tail;
-mod trash;
+pub(super) mod trash;
 mod unverified;
 
 const DIR: &str = "/data/t-0";

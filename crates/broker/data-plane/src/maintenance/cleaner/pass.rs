@@ -78,7 +78,6 @@ async fn run_steps(
     let (blocking, started) = (&plane.options.blocking, Instant::now());
     let avoids_eviction =
         has_recent_change(plane, partition) && bytes_until_eviction(plane, partition).await > 0;
-    let mut has_skipped = false;
     loop {
         if plane.stop.is_cancelled()
             || !is_compacted_by(partition, rules)
@@ -103,19 +102,21 @@ async fn run_steps(
             );
             return PassOutcome::OutOfResources;
         }
-        let work = move || (cleaning.step(), cleaning);
-        let (step, returned) = blocking.background().run(work).await;
+        let (returned, step) = blocking
+            .background()
+            .run(move || {
+                let step = cleaning.step();
+                (cleaning, step)
+            })
+            .await;
         cleaning = returned;
         match step {
             Ok(CleanerStep::Progress(bytes)) => throttle.wait(bytes).await,
-            Ok(CleanerStep::Swap(cleaned)) if has_skipped && cleaned.tombstone_end > Offset::ZERO => {
-                blocking.run(move || cleaned.discard()).await;
-            }
-            Ok(CleanerStep::Done(_)) if has_skipped => return PassOutcome::Aborted,
             Ok(CleanerStep::Swap(cleaned)) => {
                 let (shared, owner) = (plane.clone(), partition.clone());
                 match blocking.run(move || swap(&shared, &owner, *cleaned, rules)).await {
-                    Ok(is_swapped) => has_skipped |= !is_swapped,
+                    Ok(true) => {}
+                    Ok(false) => return PassOutcome::Aborted,
                     Err(error) => return handle_log_error(partition, &error),
                 }
             }
@@ -180,8 +181,8 @@ fn begin(
 }
 
 /// Swaps in a cleaned segment, unless the log or its `rules` have changed. Returns false if the old segments
-/// stay. The pass must then neither remove tombstones, whose values may have stayed, nor mark its range as clean.
-/// It continues, because the log start offset may advance during every pass.
+/// stay. The pass must then end, or it could remove the tombstones, markers and transaction index entries
+/// that their records need.
 fn swap(
     plane: &PlaneState,
     partition: &Partition,
@@ -301,8 +302,9 @@ fn handle_log_error(partition: &Partition, error: &LogError) -> PassOutcome {
 #[cfg(test)]
 mod tests {
     use log::trash::{Disposal, Reason};
-    use model::{Timestamp, TrashCause};
-    use record_schemas::metadata::PartitionChangeRecord;
+    use model::{LeaderEpoch, ProducerEpoch, ProducerId, Timestamp, TrashCause};
+    use record_schemas::metadata::{ConfigRecord, PartitionChangeRecord};
+    use records::batch::{BatchBuilder, BatchProducer, EndMarker, NewRecord};
 
     use super::*;
     use crate::tests::compacted::{append_tombstones, compaction_configs};
@@ -371,31 +373,62 @@ mod tests {
         }
     }
 
+    /// Appends an aborted transaction with two batches. Three tombstones follow the first batch, and three the marker.
+    fn append_aborted_transaction(log: &mut log::Log, timestamp: Timestamp) {
+        let (id, epoch, leader_epoch) = (ProducerId::new(1), ProducerEpoch::new(0), LeaderEpoch::new(0));
+        for base_sequence in [0, 2] {
+            let producer = BatchProducer { id, epoch, base_sequence };
+            let mut builder = BatchBuilder::new(log.end_offset(), leader_epoch).producer(producer, true);
+            for key in ["x", "y"] {
+                builder.push(&NewRecord { timestamp, key: Some(key.as_bytes()), ..NewRecord::default() });
+            }
+            let mut bytes = Vec::new();
+            builder.finish(&mut bytes).expect("no codec");
+            log.append_as_follower(&bytes, timestamp).expect("no fault");
+            if base_sequence > 0 {
+                let marker = EndMarker { commit: false, coordinator_epoch: 0 };
+                let bytes = marker.to_batch(id, epoch, timestamp, (log.end_offset(), leader_epoch));
+                log.append_as_follower(&bytes, timestamp).expect("no fault");
+            }
+            append_tombstones(log);
+        }
+    }
+
     #[test]
-    fn a_pass_compacts_the_other_segments_if_the_log_start_advances() {
+    fn a_transaction_across_two_segments_stays_aborted_after_a_rejected_swap() {
         run(async {
             let mut harness = Harness::open(&disk(), true).await;
-            let (replica, rules) = enable_compaction(&mut harness).await;
-            let (pass, before) = {
-                let (mut state, now) = (replica.write(), Timestamp::new(1_000));
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
+            harness.apply_records(compaction_configs("t")).await;
+            let (name, value) = ("internal.segment.bytes".to_owned(), Some("300".to_owned()));
+            let config = ConfigRecord { resource_type: 2, resource_name: "t".to_owned(), name, value };
+            harness.apply_records(vec![config.into()]).await;
+            let replica = harness.data.plane.partitions().remove(0);
+            let rules = replica.peek().settings.compaction().expect("it is compacted");
+            let (start, now) = (Offset::new(1), Timestamp::new(1));
+            let pass = {
+                let mut state = replica.write();
                 let log = state.log.as_mut().expect("it is online");
-                append_tombstones(log);
+                append_aborted_transaction(log, now);
+                assert_eq!(log.base_offsets().nth(1), Some(Offset::new(5)));
                 let limits = CleanerLimits { map_bytes: 1 << 16, load_factor: 0.9, step_bytes: 1 << 16 };
-                let range = log.cleanable(&rules, None, Offset::new(9), now).expect("no fault");
+                let range = log.cleanable(&rules, None, Offset::new(11), now).expect("no fault");
                 let pass = log.begin_cleaning(&range, &rules, limits, now).expect("no fault");
                 let disposal = Disposal::Trash(Reason::new(TrashCause::RecordsDeleted, ""));
-                log.advance_start_offset(Offset::new(1), &disposal).expect("no fault");
-                (pass, log.size_bytes())
+                log.advance_start_offset(start, &disposal).expect("no fault");
+                pass
             };
             let outcome =
                 run_steps(&harness.data.plane, &replica, pass, rules, &CleanerThrottle::default()).await;
             assert!(matches!(outcome, PassOutcome::Aborted));
-            assert_ne!(replica.peek().log.as_ref().expect("it is online").size_bytes(), before);
+            let mut state = replica.write();
+            let log = state.log.as_mut().expect("it is online");
+            assert_eq!(log.aborted_between(start, start.next()).expect("no fault").len(), 1);
         });
     }
 
     #[test]
-    fn a_swap_fails_if_records_that_it_changes_go_to_the_trash_meanwhile() {
+    fn a_pass_ends_if_records_that_it_changes_go_to_the_trash_meanwhile() {
         run(async {
             let mut harness = Harness::open(&disk(), true).await;
             let (replica, rules) = enable_compaction(&mut harness).await;

@@ -12,13 +12,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use disk::{Disk, MemDisk};
-use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, Uuid};
+use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TrashCause, Uuid};
 use records::batch::{BatchBuilder, BatchProducer, BatchRef, Batches, EndMarker, NewRecord};
 use records::codec::Codec;
 
 use crate::cleaner::{CleanerError, CleanerLimits, CleanerStats, CleanerStep, CompactionConfig};
 use crate::options::LogConfig;
 use crate::partition::Log;
+use crate::partition::tests::trash::log_with_trash;
+use crate::trash::{Disposal, Reason};
 
 const DIR: &str = "/data/t-0";
 const RULES: CompactionConfig = CompactionConfig {
@@ -241,6 +243,23 @@ fn records_without_a_key_are_removed() {
 #[test]
 fn last_batch_of_a_producer_is_retained() {
     check("9@0: a=1 b=1, 9@2: a=2, 7@0: a=3, a=4 / x=1", "1:b=1, [2-2], [3-3], 4:a=4");
+}
+
+#[test]
+fn transactions_that_start_in_the_trash_keep_their_outcome() {
+    let (mut log, _trash) = log_with_trash(&MemDisk::new(), 4_000);
+    for segment in ["a=1, 9@0t: a=2, 8@0t: b=1", "abort9, commit8, c=1, c=2"] {
+        write_segment(&mut log, segment, Codec::None);
+        log.roll(log.end_offset()).expect("no fault");
+    }
+    let disposal = Disposal::Trash(Reason::new(TrashCause::RecordsDeleted, ""));
+    log.advance_start_offset(Offset::new(3), &disposal).expect("no fault");
+    clean(&mut log, 5_000);
+    clean(&mut log, 9_000);
+    assert_eq!(show(&mut log), "3:abort9, 4:commit8, 6:c=2");
+    log.restore_start(Offset::ZERO).expect("no fault");
+    clean(&mut log, 9_000);
+    assert_eq!(show(&mut log), "0:a=1, [1-1], 2:b=1, 3:abort9, 4:commit8, 6:c=2");
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn open_trash(disk: &MemDisk) -> Arc<Trash> {
     open_trash_for(disk, Duration::from_secs(86_400))
 }
 
-pub(super) fn log_with_trash(disk: &MemDisk, segment_bytes: u32) -> (Log, Arc<Trash>) {
+pub(in crate::partition) fn log_with_trash(disk: &MemDisk, segment_bytes: u32) -> (Log, Arc<Trash>) {
     let mut log = new_log(disk, segment_bytes);
     let trash = open_trash(disk);
     log.set_trash(LogTrash::new(trash.clone(), partition("t")));
