@@ -212,6 +212,13 @@ impl ProducerStateManager {
         self.ongoing_txns.first_key_value().map(|(first, _)| *first)
     }
 
+    /// Whether a transaction that is open in `other` is not open here, or starts later.
+    pub(crate) fn lacks_transactions_of(&self, other: &Self) -> bool {
+        other.ongoing_txns.iter().any(|(first, id)| {
+            self.entries.get(id).and_then(|it| it.transaction_start).is_none_or(|start| start > *first)
+        })
+    }
+
     /// Returns the number of open transactions.
     pub fn open_transaction_count(&self) -> usize {
         self.ongoing_txns.len()

@@ -25,7 +25,8 @@ impl Log {
         self.prepare_write()?;
         self.abandon_swap()?;
         if start >= self.start_offset {
-            return Ok(());
+            // An earlier attempt may have ended after it linked the segments.
+            return self.restore_transactions();
         }
         let bases = self.trash.link_start(
             (&self.dir, self.topic_id),
@@ -42,7 +43,8 @@ impl Log {
         self.lowest_truncation = self.lowest_truncation.min(self.start_offset);
         self.rebuild_epochs(None)?;
         self.check_segments();
-        self.write_epochs()
+        self.write_epochs()?;
+        self.restore_transactions()
     }
 
     /// Forgets the sequence numbers of the records before `first_epoch`, which were written to another topic. A producer

@@ -3,7 +3,7 @@
 //! A transaction index is trusted only after it has been verified, against its stored checksum or against the
 //! batches. An invalid index is rebuilt from the batches and the producer state at the start of the segment.
 
-use disk::read_file;
+use disk::{read_file, write_atomically};
 use model::{Offset, Timestamp};
 use records::batch::{BatchHeader, BatchRef, EndMarker};
 
@@ -233,6 +233,64 @@ impl Log {
             }
         }
         self.producers = producers;
+        Ok(())
+    }
+
+    /// Rebuilds the transaction indexes, snapshots and producer state that lack the start of a transaction, because they
+    /// were built while it was in the trash. They stay unchanged from the first corrupt segment on.
+    pub(super) fn restore_transactions(&mut self) -> Result<(), LogError> {
+        if self.size_bytes() == 0 {
+            return Ok(());
+        }
+        let bases: Vec<Offset> = self.base_offsets().collect();
+        let (mut producers, _) = self.producers_at(bases[0])?;
+        match (0..bases.len()).try_for_each(|index| self.restore_transactions_of(index, &mut producers)) {
+            Err(error @ LogError::Corrupt { .. }) => {
+                tracing::warn!(%error, "cannot verify the transactions of a restored log");
+                return Ok(());
+            }
+            result => result?,
+        }
+        // A snapshot from a shutdown may lack the same transactions.
+        if !producers.is_empty() {
+            self.remove_snapshots(|snapshot, _| bases.binary_search(&snapshot).is_err())?;
+        }
+        if self.producers.lacks_transactions_of(&producers) {
+            producers.inherited = std::mem::take(&mut self.producers.inherited);
+            self.producers = producers;
+        }
+        Ok(())
+    }
+
+    /// Applies segment `index` to `producers`. Replaces its snapshot and its index if they lack a transaction's start.
+    fn restore_transactions_of(
+        &mut self,
+        index: usize,
+        producers: &mut ProducerStateManager,
+    ) -> Result<(), LogError> {
+        let base = self.segments[index].base_offset;
+        if producers.open_transaction_count() > 0
+            && self.producers_at(base)?.0.lacks_transactions_of(producers)
+        {
+            let path = self.dir.join(file_name(base, SNAPSHOT_SUFFIX));
+            write_atomically(self.disk.as_ref(), &path, &producers.encode())
+                .map_err(LogError::io("write", &path))?;
+        }
+        let mut rebuilt = TransactionIndex::empty();
+        self.replay(producers, base, index, |_, aborted| rebuilt.push(aborted))?;
+        self.load_txn_index(index)?;
+        let segment = &mut self.segments[index];
+        let stored = segment.txn_index.entries();
+        let is_stored = |aborted: &AbortedTxn| {
+            let found = stored.binary_search_by_key(&aborted.last_offset, |it| it.last_offset);
+            found.is_ok_and(|at| stored[at].first_offset <= aborted.first_offset)
+        };
+        if !rebuilt.entries().iter().all(is_stored) {
+            let path = segment.transaction_index_path(&self.dir);
+            rebuilt.replace(self.disk.as_ref(), &path).map_err(LogError::io("write", &path))?;
+            segment.txn_index = rebuilt;
+        }
+        segment.close_file_if_idle();
         Ok(())
     }
 

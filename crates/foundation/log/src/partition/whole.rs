@@ -103,6 +103,7 @@ impl Trash {
         )?;
         if is_part {
             log.truncate_copy_after(entry.end)?;
+            log.restore_transactions()?;
         }
         // The coordinators know the outcomes for a deleted topic.
         if let Some(epoch) = new.leader_epoch.filter(|_| !new.continues_topic) {

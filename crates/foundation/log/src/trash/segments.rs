@@ -3,6 +3,7 @@
 //! A log start offset can advance within a segment, so such an entry may have no files at first. Invariant: each segment
 //! with records of that entry is still in the log, or is in that entry or a later one.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -17,7 +18,8 @@ use super::{Entry, Reason, Trash, of_partition};
 use crate::epochs::LeaderEpochCache;
 use crate::salvage::find_intact_batch;
 use crate::segment::{
-    LOG_SUFFIX, LogSegment, SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, TRANSACTION_INDEX_SUFFIX, file_name,
+    BatchCursor, LOG_SUFFIX, LogSegment, SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, TRANSACTION_INDEX_SUFFIX,
+    file_name,
 };
 
 /// The number of entries of one partition from which a new log start offset extends the last one.
@@ -203,7 +205,16 @@ impl LogTrash {
             let link = |to: &Path| link_segments(trash.disk(), removed.dir, filled(), to);
             // After an error, such as a full disk, the cleaner retries.
             let is_merged = match earlier.iter().find(|it| it.end == start || it.start == end) {
-                Some(it) if it.end == start => trash.extend(it, &own, link)?,
+                Some(it) if it.end == start => {
+                    // An earlier pass may have removed these aborted transactions from the log's indexes.
+                    let mut aborted: BTreeSet<_> = it.uncommitted.iter().flatten().copied().collect();
+                    for segment in filled() {
+                        remove_ended(trash.disk(), removed.dir, segment, &mut aborted)?;
+                    }
+                    aborted.extend(own.uncommitted.iter().flatten().copied());
+                    let uncommitted = own.uncommitted.is_some().then(|| aborted.into_iter().collect());
+                    trash.extend(it, &Entry { uncommitted, ..own.clone() }, link)?
+                }
                 Some(it) => trash.extend(it, &Entry { start, time: own.time, ..it.clone() }, link)?,
                 None => false,
             };
@@ -341,6 +352,24 @@ impl Trash {
         log_entry(&entry);
         Ok(())
     }
+}
+
+/// Removes the `producers` that have a marker in `segment`.
+fn remove_ended(
+    disk: &dyn Disk,
+    dir: &Path,
+    segment: &LogSegment,
+    producers: &mut BTreeSet<ProducerId>,
+) -> io::Result<()> {
+    let mut cursor = BatchCursor::new(disk.open(&segment.path(dir), OpenMode::Read)?, 0, segment.size);
+    while !producers.is_empty()
+        && let Some(batch) = cursor.next().map_err(io::Error::other)?
+    {
+        if let Some(producer) = batch.header.producer().filter(|_| batch.header.is_control()) {
+            producers.remove(&producer.id);
+        }
+    }
+    Ok(())
 }
 
 fn overlaps(entry: &Entry, offsets: &Range<Offset>) -> bool {

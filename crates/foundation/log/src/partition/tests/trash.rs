@@ -3,6 +3,7 @@
 mod compaction;
 mod foreign;
 mod gaps;
+mod transactions;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
