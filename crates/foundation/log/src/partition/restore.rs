@@ -59,7 +59,10 @@ impl Log {
     pub fn update_outcomes(&mut self, entry: &mut Entry) {
         if entry.precedes_log() && entry.end == self.start_offset && entry.uncommitted.is_some() {
             let current = self.uncommitted_across(entry.end);
-            entry.uncommitted = current.or(entry.uncommitted.take());
+            // Without its first snapshot, the log may not know the transactions that start before it.
+            let base = self.segments[0].base_offset;
+            let is_complete = base == Offset::ZERO || self.snapshots().is_ok_and(|it| it.contains(&base));
+            entry.uncommitted = current.filter(|_| is_complete).or(entry.uncommitted.take());
         }
     }
 

@@ -33,7 +33,10 @@ fn transactions_return_in_place_after_the_producer_snapshot_was_lost() {
     log.advance_start_offset(Offset::new(2), &because(TrashCause::RecordsDeleted)).expect("no fault");
     log.flush().expect("no fault");
     disk.remove_file(&path(2, SNAPSHOT_SUFFIX)).expect("it exists");
-    let (mut log, _trash) = open_at(&disk, 2).expect("no fault");
+    let (mut log, trash) = open_at(&disk, 2).expect("no fault");
+    let mut entry = last_entry(&trash);
+    log.update_outcomes(&mut entry);
+    assert_eq!(entry.uncommitted, Some([0, 1].map(ProducerId::new).to_vec()));
     log.close().expect("no fault");
     log.restore_start(Offset::ZERO).expect("no fault");
     let end = log.end_offset();
