@@ -43,7 +43,8 @@ pub enum FaultKind {
     Superseded,
     /// Deletions in the topic are due, and wait for the operator's confirmation after a migration.
     DeletionHeld,
-    /// Retention and compaction wait for the metadata, or retention waits for a timestamp in the future.
+    /// Retention and compaction wait for the metadata, or retention waits for a timestamp in the future. With a resume
+    /// offset, compaction waits for disk space after a config change.
     RemovalWaiting,
     /// Without agreed settings, a config file may have moved records to the trash. It matters only if the files differ.
     UnagreedRemoval,
@@ -64,7 +65,7 @@ pub struct ReplicaFault {
     pub kind: FaultKind,
     /// The details.
     pub error: String,
-    /// The offset after the unreadable records, if it is known.
+    /// The offset after the unreadable records, if it is known, or the one at which a postponed compaction resumes.
     pub resume_offset: Option<Offset>,
 }
 
@@ -97,6 +98,12 @@ impl DataPlane {
                 timestamp_wait(&state, now)
             };
             let held = held.chain(wait.map(|reason| (FaultKind::RemovalWaiting, reason, None)));
+            let postponed =
+                state.faults.postponed_compaction.filter(|_| state.settings.topic.cleanup.compact);
+            let held = held.chain(postponed.map(|offset| {
+                let reason = "the disk has too little space to compact the log after a config change";
+                (FaultKind::RemovalWaiting, reason.to_owned(), Some(offset))
+            }));
             all.extend(faults(&state).into_iter().chain(held).map(|(kind, error, resume_offset)| {
                 ReplicaFault {
                     partition: partition.name.clone(),

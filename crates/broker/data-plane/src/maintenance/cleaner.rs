@@ -30,10 +30,11 @@ use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::removal_plan::RemovalPlan;
 use crate::settings::SettingsResolver;
+use crate::storage::disk_space;
 
 /// Backoff before an uncleanable log is retried and reported again.
 const UNCLEANABLE_BACKOFF: Duration = Duration::from_secs(3_600);
-/// Backoff after a pass found the disk full.
+/// Backoff after a pass found too little disk space.
 const DISK_FULL_BACKOFF: Duration = Duration::from_secs(60);
 /// Bounds of the bytes read in one step.
 const STEP_BYTES: std::ops::RangeInclusive<usize> = 64 << 10..=8 << 20;
@@ -62,6 +63,8 @@ struct LogCleaner {
     plans: BTreeMap<PartitionKey, PassPlan>,
     /// Logs that are being cleaned (`None`), or are backing off until the given time.
     paused: BTreeMap<PartitionKey, Option<Millis>>,
+    /// The paused logs whose backoff ends early at the eviction threshold, with their log directories.
+    postponed: BTreeMap<PartitionKey, usize>,
     /// Logs whose last pass failed.
     uncleanable: BTreeSet<PartitionKey>,
     throttle: Arc<CleanerThrottle>,
@@ -95,6 +98,7 @@ pub async fn run(plane: Arc<PlaneState>) {
             Some((partition, outcome)) = working.next() => cleaner.finish_pass(&partition, outcome).await,
             () = tokio::time::sleep(config.backoff.max(BACKOFF_MIN)) => {}
             () = wait_for_confirmation(&plane, oldest), if has_free_thread => {}
+            dir = wait_for_threshold(&plane, &cleaner.postponed), if has_free_thread => cleaner.resume(dir),
             () = plane.stop.cancelled() => {}
         }
     }
@@ -109,6 +113,23 @@ async fn wait_for_confirmation(plane: &PlaneState, plan: Option<RemovalPlan>) {
     let Some(plan) = plan else { return std::future::pending().await };
     while !plane.is_confirmed(&plan) {
         tokio::time::sleep(CONFIRMATION_INTERVAL).await;
+    }
+}
+
+/// Waits until the directory of a `postponed` log reaches the eviction threshold, and returns it.
+async fn wait_for_threshold(plane: &Arc<PlaneState>, postponed: &BTreeMap<PartitionKey, usize>) -> usize {
+    let dirs: BTreeSet<usize> = postponed.values().copied().collect();
+    if dirs.is_empty() {
+        return std::future::pending().await;
+    }
+    loop {
+        for &dir in &dirs {
+            let shared = plane.clone();
+            if plane.options.blocking.run(move || shared.bytes_until_eviction(dir)).await == 0 {
+                return dir;
+            }
+        }
+        tokio::time::sleep(disk_space::INTERVAL).await;
     }
 }
 
@@ -130,6 +151,7 @@ impl LogCleaner {
             horizons: TombstoneHorizons::default(),
             plans: BTreeMap::new(),
             paused: BTreeMap::new(),
+            postponed: BTreeMap::new(),
             uncleanable: BTreeSet::new(),
             throttle: Arc::default(),
         }
@@ -138,6 +160,12 @@ impl LogCleaner {
     fn config(&self) -> CleanerConfig {
         let options = &self.plane.options;
         SettingsResolver::cleaner(options.node, &options.config, &options.published.get().image)
+    }
+
+    /// Ends the backoff of the postponed logs in `dir`.
+    fn resume(&mut self, dir: usize) {
+        self.paused.retain(|key, _| self.postponed.get(key) != Some(&dir));
+        self.postponed.retain(|_, it| *it != dir);
     }
 
     /// Plans a pass for each log that is due, and returns the confirmed one with the highest dirty ratio.
@@ -149,6 +177,7 @@ impl LogCleaner {
         partitions.retain(|partition| partition.peek().settings.topic.cleanup.compact);
         self.horizons.update(&self.plane, now, partitions.iter());
         self.paused.retain(|_, until| until.is_none_or(|until| until > now));
+        self.postponed.retain(|key, _| self.paused.contains_key(key));
         let is_hosted = |key: &PartitionKey| partitions.binary_search_by_key(key, |it| it.key).is_ok();
         self.uncleanable.retain(is_hosted);
         let mut backlog = CleanerBacklog { uncleanable: self.uncleanable.len(), ..CleanerBacklog::default() };
@@ -216,6 +245,9 @@ impl LogCleaner {
             self.uncleanable.remove(&partition.key);
             partition.peek().faults.cleaner_error = None;
         }
+        let first_dirty = self.offsets.get(partition.key).unwrap_or(Offset::ZERO);
+        partition.peek().faults.postponed_compaction =
+            matches!(outcome, PassOutcome::Postponed).then_some(first_dirty);
         let backoff = match outcome {
             PassOutcome::Cleaned { to } => {
                 let has_moved = self.offsets.get(partition.key) != Some(to);
@@ -225,6 +257,10 @@ impl LogCleaner {
             }
             // The log changed during the pass, or the node is stopping.
             PassOutcome::Aborted => Some(self.config().backoff.max(BACKOFF_MIN)),
+            PassOutcome::Postponed => {
+                self.postponed.insert(partition.key, partition.peek().dir);
+                Some(DISK_FULL_BACKOFF)
+            }
             PassOutcome::OutOfResources => Some(DISK_FULL_BACKOFF),
             PassOutcome::Uncleanable => Some(UNCLEANABLE_BACKOFF),
         };
@@ -258,6 +294,7 @@ fn scan_log(
     });
     if found.is_none_or(|(_, plan)| plan.is_none()) {
         state.faults.cleaner_error = None;
+        state.faults.postponed_compaction = None;
     }
     Ok(found)
 }

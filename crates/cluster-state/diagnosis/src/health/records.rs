@@ -57,6 +57,7 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
         check_offline(node, report);
         check_faults(cluster, node, report);
         check_held(node, report);
+        check_postponed(node, report);
         check_evicted(node, report);
         // A node that has a trash repeats its entries in `retained`.
         match records.trash.is_empty() {
@@ -109,6 +110,23 @@ fn check_held(node: &NodeObservation, report: &mut HealthReport) {
             format!("broker {} holds deletions since its migration, so topics keep growing: {}", node.id, text::some_of(&held)),
             "compare these settings with those that Kafka ran with, and correct them. Then run `kastle migrate \
              confirm-deletions --config FILE` on the broker's machine; with --dry-run it only shows what will be deleted",
+        );
+    }
+}
+
+/// Reports the compactions that wait for disk space. No other wait has a resume offset.
+fn check_postponed(node: &NodeObservation, report: &mut HealthReport) {
+    let names: Vec<String> =
+        node.faults(fault_kind::REMOVAL_WAITING).filter(|it| it.resume_offset >= 0).map(name).collect();
+    if !names.is_empty() {
+        let (id, names) = (node.id, text::some_of(&names));
+        report.warn(
+            (Check::Records, "compaction-postponed"),
+            &[id],
+            format!("broker {id} postpones compaction after a config change, for lack of disk space: {names}"),
+            "if the change of cleanup.policy or another compaction setting was a mistake, revert it now. Otherwise add \
+             disk space. Compaction runs after log.trash.retention.ms, or once free space is below \
+             log.trash.min.free.bytes, and the trash may then be unable to retain the removed records",
         );
     }
 }

@@ -33,6 +33,8 @@ pub enum PassOutcome {
     Cleaned { to: Offset },
     /// The pass was aborted, and may be retried soon.
     Aborted,
+    /// The pass could evict trash entries.
+    Postponed,
     /// The disk has too little space, or file descriptors are exhausted.
     OutOfResources,
     /// The log is uncleanable.
@@ -100,7 +102,7 @@ async fn run_steps(
                 "postponing compaction after a config change, because it could evict trash entries; add disk \
                  space, or wait for log.trash.retention.ms"
             );
-            return PassOutcome::OutOfResources;
+            return PassOutcome::Postponed;
         }
         let (returned, step) = blocking
             .background()
@@ -307,6 +309,8 @@ mod tests {
     use records::batch::{BatchBuilder, BatchProducer, EndMarker, NewRecord};
 
     use super::*;
+    use crate::faults::FaultKind;
+    use crate::maintenance::cleaner::{LogCleaner, wait_for_threshold};
     use crate::tests::compacted::{append_tombstones, compaction_configs};
     use crate::tests::{Harness, TOPIC, disk, partition, run, topic};
 
@@ -367,10 +371,42 @@ mod tests {
                 disk.set_capacity(Some(1_000_000));
                 plane.dirs.space.measure(&disk);
                 let outcome = run_steps(plane, &replica, pass, rules, &CleanerThrottle::default()).await;
-                assert_eq!(matches!(outcome, PassOutcome::OutOfResources), waits, "{free}");
+                assert_eq!(matches!(outcome, PassOutcome::Postponed), waits, "{free}");
                 assert_eq!(matches!(outcome, PassOutcome::Cleaned { .. }), !waits, "{free}");
             });
         }
+    }
+
+    #[test]
+    fn a_postponed_pass_is_reported_and_resumes_at_the_eviction_threshold() {
+        run(async {
+            let disk = disk();
+            let mut harness = Harness::open(&disk, true).await;
+            let (replica, _) = enable_compaction(&mut harness).await;
+            let plane = &harness.data.plane;
+            let is_reported = || {
+                let faults = harness.data.replica_faults();
+                faults.iter().any(|it| it.kind == FaultKind::RemovalWaiting && it.resume_offset.is_some())
+            };
+            let mut cleaner = LogCleaner::new(plane.clone());
+            cleaner.finish_pass(&replica, PassOutcome::Postponed).await;
+            assert!(is_reported());
+            for (path, free, is_paused) in [("/a/first", 200_000, true), ("/a/second", 90_000, false)] {
+                let filler =
+                    vec![0; usize::try_from(1_000_000 - free - disk.used_bytes()).expect("it is small")];
+                disk::write_atomically(&disk, std::path::Path::new(path), &filler).expect("no fault");
+                disk.set_capacity(Some(1_000_000));
+                plane.dirs.space.measure(&disk);
+                let waiting = wait_for_threshold(plane, &cleaner.postponed);
+                let reached = tokio::time::timeout(Duration::from_secs(2), waiting).await;
+                if let Ok(dir) = reached {
+                    cleaner.resume(dir);
+                }
+                assert_eq!(cleaner.paused.contains_key(&replica.key), is_paused, "{free}");
+            }
+            cleaner.finish_pass(&replica, PassOutcome::Aborted).await;
+            assert!(!is_reported());
+        });
     }
 
     /// Appends an aborted transaction with two batches. Three tombstones follow the first batch, and three the marker.
