@@ -1,5 +1,6 @@
 //! The log's part of a restore from the [trash](crate::trash).
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use disk::{read_file, write_atomically};
@@ -26,7 +27,7 @@ impl Log {
         self.abandon_swap()?;
         if start >= self.start_offset {
             // An earlier attempt may have ended after it linked the segments.
-            return self.restore_transactions();
+            return self.restore_unknown_transactions();
         }
         let bases = self.trash.link_start(
             (&self.dir, self.topic_id),
@@ -44,6 +45,16 @@ impl Log {
         self.rebuild_epochs(None)?;
         self.check_segments();
         self.write_epochs()?;
+        self.restore_unknown_transactions()
+    }
+
+    /// Reads the whole log only if a segment lacks its producer snapshot. Otherwise the log has always known the
+    /// transactions that start in the trash.
+    fn restore_unknown_transactions(&mut self) -> Result<(), LogError> {
+        let snapshots = BTreeSet::from_iter(self.snapshots()?);
+        if self.base_offsets().skip(1).all(|base| snapshots.contains(&base)) {
+            return Ok(());
+        }
         self.restore_transactions()
     }
 
