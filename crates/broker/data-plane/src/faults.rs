@@ -207,8 +207,13 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
         found.push((FaultKind::ShardNotLoaded, error.clone(), None));
     }
     let is_compacted = known.was_compacted || state.settings.topic.cleanup.compact;
-    if let Some(end) =
-        known.gap_ends.iter().copied().find(|end| !is_compacted && offsets.start < *end && *end < offsets.end)
+    // A copy lacks the cleanup.policy of its source. Unlike a lost segment, compaction leaves gaps within segments.
+    let is_copied = |end: Offset| Some(end) <= known.copied_end && log.base_offsets().all(|base| base != end);
+    if let Some(end) = known
+        .gap_ends
+        .iter()
+        .copied()
+        .find(|end| !is_compacted && offsets.start < *end && *end < offsets.end && !is_copied(*end))
     {
         found.push((
             FaultKind::SegmentMissing,

@@ -259,7 +259,7 @@ fn into_new_topic(
     Ok(plan)
 }
 
-/// Returns a warning if a new log may end within a transaction, and no log continues it. The index of a remote segment has
+/// Returns a warning if a new log may end within a transaction whose outcome is lost. The index of a remote segment has
 /// all outcomes. An entry does not always know its open transactions, so any use of transactions counts.
 fn missing_markers(
     image: &Image,
@@ -272,12 +272,12 @@ fn missing_markers(
         .iter()
         .filter_map(|log| selected[&log.partition].iter().find(|it| it.id == log.entry_id));
     let affected: Vec<String> = chosen
-        .filter(|it| !it.is_remote && !it.is_contiguous && (it.has_open_transactions || uses_transactions))
+        .filter(|it| !it.is_remote && (it.has_open_transactions || uses_transactions))
         .map(|it| format!("{} (broker {})", it.partition, it.broker_id))
         .collect();
     (!affected.is_empty()).then(|| {
         format!(
-            "If a transaction's marker is missing at the end of these partitions, read_committed consumers stop at it: {}. \
+            "If a transaction's outcome is unknown at the end of these partitions, read_committed consumers stop at it: {}. \
              The leader logs each one. End it with `kastle transactions commit` or `kastle transactions abort`.",
             some_of(&affected)
         )

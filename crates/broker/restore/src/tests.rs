@@ -356,3 +356,14 @@ fn absent_brokers_and_an_unknown_partition_count_are_reported() {
         assert!(warnings.contains("records of 1 of its partitions"), "{warnings}");
     }
 }
+
+#[test]
+fn a_new_topic_from_a_contiguous_entry_has_a_warning_if_transactions_are_used() {
+    let (mut image, query) = (image(&[7], true), TrashQuery { target: "u".to_owned(), ..query() });
+    let listing = listing("1 records-deleted 0 5 1 contiguous", &[]);
+    assert_eq!(describe(plan_records(&image, &listing, &query)), "u [1] 0..5");
+    let name = model::TRANSACTIONS_TOPIC.to_owned();
+    let record: MetadataRecord = TopicRecord { name, topic_id: Uuid::from_u128(9), origin: None }.into();
+    image.replay(Offset::ZERO, &record, &mut MetadataDelta::default()).expect("valid");
+    assert_eq!(describe(plan_records(&image, &listing, &query)), "u [1] 0..5!");
+}

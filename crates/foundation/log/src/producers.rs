@@ -219,6 +219,13 @@ impl ProducerStateManager {
         })
     }
 
+    /// Forgets a producer's open transaction, which has ended without a trace in the log.
+    pub(crate) fn forget_transaction(&mut self, id: ProducerId) {
+        if let Some(first) = self.entries.get_mut(&id).and_then(|it| it.transaction_start.take()) {
+            self.ongoing_txns.remove(&first);
+        }
+    }
+
     /// Returns the number of open transactions.
     pub fn open_transaction_count(&self) -> usize {
         self.ongoing_txns.len()

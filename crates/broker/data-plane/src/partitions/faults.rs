@@ -44,6 +44,8 @@ pub struct FaultState {
     pub gap_ends: BTreeSet<Offset>,
     /// Whether the log has more gaps than missing segments would explain.
     pub was_compacted: bool,
+    /// The end of the records that were restored from another topic, which may have been compacted.
+    pub copied_end: Option<Offset>,
     /// The last distinct offsets from which consumers fetched records, oldest first.
     fetches: [Offset; FETCHES_MAX],
 }

@@ -66,14 +66,38 @@ impl Log {
         self.producers.inherit_below(own.map_or(self.end_offset, |(_, start)| start));
     }
 
-    /// Tells an entry that directly precedes the log which of its open transactions have been committed since.
+    /// Updates the transaction outcomes in the trash, and in the caller's copy of an entry.
     pub fn update_outcomes(&mut self, entry: &mut Entry) {
-        if entry.precedes_log() && entry.end == self.start_offset && entry.uncommitted.is_some() {
-            let current = self.uncommitted_across(entry.end);
+        self.record_outcomes();
+        self.add_outcomes(entry);
+    }
+
+    /// Persists the outcomes of the transactions across the log start offset in the entry that ends there, because their
+    /// markers may expire or move to the remote storage. A failure must not prevent a deletion.
+    pub(super) fn record_outcomes(&mut self) {
+        let (trash, topic_id) = (self.trash.clone(), self.topic_id);
+        if let Err(error) = trash.record_outcomes(topic_id, |entry| self.add_outcomes(entry)) {
+            tracing::warn!(dir = %self.dir.display(), %error, "cannot store transaction outcomes in a trash entry; a restore may leave them in doubt");
+        }
+    }
+
+    /// Adds the known outcomes to an entry that directly precedes the log. An abort is final.
+    fn add_outcomes(&mut self, entry: &mut Entry) {
+        let end = entry.end;
+        let is_consistent = !self.poisoned && self.pending_truncation.is_none();
+        if !entry.precedes_log() || end != self.start_offset || !is_consistent {
+            return;
+        }
+        let Some(listed) = &entry.uncommitted else { return };
+        let Ok(aborted) = self.aborted_between(end, end) else { return };
+        entry.outcomes.extend(aborted.iter().map(|it| (it.producer, false)));
+        let Some(current) = self.uncommitted_across(end) else { return };
+        let base = self.segments[0].base_offset;
+        for id in listed.iter().filter(|id| !current.contains(id)) {
             // Without its first snapshot, the log may not know the transactions that start before it.
-            let base = self.segments[0].base_offset;
-            let is_complete = base == Offset::ZERO || self.snapshots().is_ok_and(|it| it.contains(&base));
-            entry.uncommitted = current.filter(|_| is_complete).or(entry.uncommitted.take());
+            if base == Offset::ZERO || self.snapshots().is_ok_and(|it| it.contains(&base)) {
+                entry.outcomes.entry(*id).or_insert(true);
+            }
         }
     }
 

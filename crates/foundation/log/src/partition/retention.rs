@@ -25,6 +25,7 @@ impl Log {
         }
         // After a failed segment deletion, deleting the next segment would leave a gap.
         self.prepare_write()?;
+        self.record_outcomes();
         if disposal.reason().is_some() && !self.is_leading_gap(start) {
             let uncommitted = self.uncommitted_across(start);
             let recorded =
@@ -32,6 +33,7 @@ impl Log {
             recorded.map_err(LogError::io("create a trash entry for", &self.dir))?;
         }
         self.start_offset = start;
+        self.record_outcomes();
         self.epochs.truncate_from_start(start);
         self.delete_leading_segments()
     }

@@ -3,6 +3,8 @@
 //! A transaction index is trusted only after it has been verified, against its stored checksum or against the
 //! batches. An invalid index is rebuilt from the batches and the producer state at the start of the segment.
 
+use std::collections::BTreeSet;
+
 use disk::{read_file, write_atomically};
 use model::{Offset, Timestamp};
 use records::batch::{BatchHeader, BatchRef, EndMarker};
@@ -244,7 +246,10 @@ impl Log {
         }
         let bases: Vec<Offset> = self.base_offsets().collect();
         let (mut producers, _) = self.producers_at(bases[0])?;
-        match (0..bases.len()).try_for_each(|index| self.restore_transactions_of(index, &mut producers)) {
+        let replayed = self.forget_compacted_transactions(&mut producers).and_then(|()| {
+            (0..bases.len()).try_for_each(|index| self.restore_transactions_of(index, &mut producers))
+        });
+        match replayed {
             Err(error @ LogError::Corrupt { .. }) => {
                 tracing::warn!(%error, "cannot verify the transactions of a restored log");
                 return Ok(());
@@ -258,6 +263,39 @@ impl Log {
         if self.producers.lacks_transactions_of(&producers) {
             producers.inherited = std::mem::take(&mut self.producers.inherited);
             self.producers = producers;
+        }
+        Ok(())
+    }
+
+    /// Removes the transactions from the first `snapshot` whose markers compaction has removed since: the log was
+    /// compacted, has no batch of their producers, and does not have them open.
+    fn forget_compacted_transactions(&mut self, snapshot: &mut ProducerStateManager) -> Result<(), LogError> {
+        let open = |state: &ProducerStateManager| -> BTreeSet<_> {
+            state.states().filter(|it| it.transaction_start.is_some()).map(|it| it.id).collect()
+        };
+        let mut unseen = &open(snapshot) - &open(&self.producers);
+        let (mut next, mut is_compacted) = (self.segments[0].base_offset, false);
+        for index in 0..self.segments.len() {
+            if unseen.is_empty() || self.segments[index].size == 0 {
+                continue;
+            }
+            let mut cursor = self.cursor_from(index, |_| None)?;
+            while let Some(FileBatch { header, .. }) =
+                cursor.next().map_err(|error| self.scan_error(&self.segments[index], error))?
+            {
+                let is_removed_marker = header.is_control() && header.count == 0;
+                is_compacted |= is_removed_marker || header.base_offset > next;
+                next = header.next_offset();
+                if let Some(producer) = header.producer().filter(|_| !is_removed_marker) {
+                    unseen.remove(&producer.id);
+                }
+            }
+            self.segments[index].close_file_if_idle();
+        }
+        if is_compacted || next < self.end_offset {
+            for id in unseen {
+                snapshot.forget_transaction(id);
+            }
         }
         Ok(())
     }

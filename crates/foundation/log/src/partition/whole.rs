@@ -32,6 +32,9 @@ impl Trash {
         {
             return Ok(None);
         }
+        if let ClosedLog::Open(log, _) = &mut log {
+            log.record_outcomes();
+        }
         // Only a deleted topic's log can return to its entries.
         if let ClosedLog::Open(log, _) = &mut log
             && disposal.reason().is_none_or(|it| it.cause != TrashCause::TopicDeleted)

@@ -72,6 +72,8 @@ pub struct Entry {
     /// The producers with an aborted or open transaction across `end`, if the log continued there. Any other
     /// transaction across it is committed.
     pub(crate) uncommitted: Option<Vec<ProducerId>>,
+    /// Whether those transactions have committed, as far as the log has seen them end. Release 0.4 does not store this.
+    pub(crate) outcomes: BTreeMap<ProducerId, bool>,
 }
 
 impl Entry {
@@ -97,6 +99,7 @@ impl Entry {
             recovery_point: Offset::ZERO,
             is_synced: true,
             uncommitted: None,
+            outcomes: BTreeMap::new(),
         }
     }
 
@@ -108,6 +111,9 @@ impl Entry {
     /// Whether the transaction of `producer` that is open at `end` has committed, if the entry proves its outcome.
     pub(crate) fn recorded_outcome(&self, producer: ProducerId, end: Offset) -> Option<bool> {
         let is_listed = self.uncommitted.as_ref().filter(|_| end >= self.end)?.contains(&producer);
+        if let Some(commit) = self.outcomes.get(&producer) {
+            return Some(*commit);
+        }
         // A listed transaction was aborted or still open, but compaction stops before an open one.
         (!is_listed || self.reason.cause == TrashCause::CompactionChanged).then_some(!is_listed)
     }
@@ -148,6 +154,7 @@ impl Entry {
         let list =
             |ids: &Vec<ProducerId>| ids.iter().map(|it| it.get().to_string()).collect::<Vec<_>>().join(",");
         let (cause, detail) = self.reason.cause.to_stored(&self.reason.detail.encode());
+        let outcomes = self.outcomes.iter().map(|(id, commit)| format!("{}:{commit}", id.get()));
         let fields = [
             ("directory", self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()),
             ("id", self.id.clone()),
@@ -171,6 +178,7 @@ impl Entry {
             ("open_transactions", self.has_open_transactions.to_string()),
             ("recovery_point", self.recovery_point.to_string()),
             ("uncommitted_producers", self.uncommitted.as_ref().map_or_else(|| UNKNOWN.to_owned(), list)),
+            ("outcomes", outcomes.collect::<Vec<_>>().join(",")),
         ];
         let lines: String = fields.into_iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         lines + LAST_LINE + if self.is_synced { SYNCED_LINE } else { "" }
@@ -190,6 +198,10 @@ impl Entry {
         let (cause, detail) =
             TrashCause::from_stored(TrashCause::from_name(text("cause")?)?, text("detail")?);
         let next_bases = text("next_bases").unwrap_or_default().split(',');
+        let outcome = |pair: &str| -> Option<(ProducerId, bool)> {
+            let (id, commit) = pair.split_once(':')?;
+            Some((ProducerId::new(id.parse().ok()?), commit.parse().ok()?))
+        };
         Some(Self {
             id: text("id")?.to_owned(),
             path: dir.to_owned(),
@@ -218,6 +230,7 @@ impl Entry {
             recovery_point: offset("recovery_point")?,
             is_synced: rest.contains(SYNCED_LINE),
             uncommitted: Some(text("uncommitted_producers")?).filter(|it| *it != UNKNOWN).map(ids),
+            outcomes: text("outcomes").unwrap_or_default().split(',').filter_map(outcome).collect(),
         })
     }
 }

@@ -47,6 +47,12 @@ impl Trash {
             }
             search.scan(self.disk(), &dir.join(file_name(*base, LOG_SUFFIX)))?;
         }
+        // The remaining transactions were still open at the end of each entry that the search has reached.
+        for later in entries.iter().filter(|it| (end..=search.next).contains(&it.end)) {
+            for (id, commit) in later.outcomes.iter().filter(|it| search.open.contains(it.0)) {
+                *search.outcomes.entry(*id).or_insert(true) &= *commit;
+            }
+        }
         Ok(search.outcomes)
     }
 }

@@ -69,7 +69,7 @@ impl Trash {
                 self.erase_taken(entry);
                 continue;
             }
-            let entry = Entry { end: start, uncommitted: None, ..entry };
+            let entry = Entry { end: start, uncommitted: None, outcomes: BTreeMap::new(), ..entry };
             self.insert(entry.clone());
             entry.write(self.disk(), &entry.path)?;
         }

@@ -107,6 +107,23 @@ impl LogTrash {
         trash.start_entries(partition, topic_id, None).iter().map(|it| it.end).max().unwrap_or(Offset::ZERO)
     }
 
+    /// Lets `update` add outcomes to the entries that precede the log, and persists them.
+    pub(crate) fn record_outcomes(
+        &self,
+        topic_id: Option<TopicId>,
+        mut update: impl FnMut(&mut Entry),
+    ) -> io::Result<()> {
+        let Some((trash, partition)) = &self.0 else { return Ok(()) };
+        for mut entry in trash.start_entries(partition, topic_id, None) {
+            let before = entry.outcomes.clone();
+            update(&mut entry);
+            if entry.outcomes != before {
+                trash.extend(&entry, &entry, |_| Ok(0))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Preserves those of the log's first `segments` that have records of an entry. The last one ends at `end`.
     pub(crate) fn clear_start(
         &self,
@@ -300,6 +317,7 @@ impl Trash {
         let extended = Entry {
             bytes,
             uncommitted,
+            outcomes: later.outcomes.clone(),
             start: entry.start.min(later.start),
             end: later.end,
             next_bases: &entry.next_bases | &later.next_bases,

@@ -359,3 +359,39 @@ fn a_failed_restore_into_a_new_topic_claims_no_later_records() {
         assert_eq!(entries.iter().map(|it| it.start.get()).collect::<Vec<_>>(), [1]);
     });
 }
+
+#[test]
+fn a_gap_within_a_copied_segment_is_not_a_missing_segment() {
+    for (is_deleted_topic, end_offset, is_reported) in [(false, 3, false), (false, 1, true), (true, 3, true)]
+    {
+        run(async {
+            let mut harness = Harness::open(&disk(), true).await;
+            let (topic, topic_id) = ("source".to_owned(), Uuid::from_u128(78));
+            let origin = Some(TopicOrigin { topic, topic_id, is_deleted_topic, ..Default::default() });
+            let restore =
+                PartitionRestore { broker_id: 2, remote_start_offset: -1, end_offset, ..Default::default() };
+            let follower = PartitionRecord {
+                topic_id: TOPIC,
+                partition_id: 0,
+                replicas: vec![2, 1],
+                isr: vec![2],
+                leader: 2,
+                leader_epoch: 0,
+                partition_epoch: 0,
+                restore: Some(restore),
+                ..Default::default()
+            };
+            let copy = TopicRecord { name: "t".to_owned(), topic_id: TOPIC, origin };
+            harness.apply_records(vec![copy.into(), follower.into()]).await;
+            let (partition, now) = (harness.data.plane.partitions().remove(0), Timestamp::new(1));
+            for offset in [0_i64, 2] {
+                let (mut state, mut bytes) = (partition.write(), batch(now, "x"));
+                bytes[..8].copy_from_slice(&offset.to_be_bytes());
+                state.log.as_mut().expect("it has a log").append_as_follower(&bytes, now).expect("no fault");
+            }
+            harness.data.validate_records(Duration::from_secs(5)).await;
+            assert_eq!(crate::faults::may_lack_records(&partition.peek()), is_reported);
+            assert!(harness.data.stop().await);
+        });
+    }
+}

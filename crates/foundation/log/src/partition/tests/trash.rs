@@ -326,7 +326,10 @@ fn a_transaction_keeps_its_outcome_although_its_marker_is_not_in_the_entry() {
     log.append_marker(&commit, LeaderEpoch::new(0), Timestamp::new(0)).expect("no fault");
     let mut entry = last_entry(&trash);
     log.update_outcomes(&mut entry);
-    assert_eq!(entry.uncommitted, Some(vec![ProducerId::new(1)]));
+    assert_eq!(
+        [0, 1, 2].map(|id| entry.recorded_outcome(ProducerId::new(id), entry.end)),
+        [true, false, true].map(Some)
+    );
     log.restore_start(Offset::ZERO).expect("no fault");
     assert_eq!(aborted(&mut log), [1]);
 }

@@ -1,12 +1,13 @@
 //! Tests that restored transactions keep their outcome if the log's indexes and snapshots no longer have them.
 
-use disk::{Disk, MemDisk};
+use disk::{Disk, MemDisk, OpenMode};
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TrashCause};
 use records::batch::{BatchBuilder, BatchProducer, EndMarker, NewRecord};
 
-use super::{because, last_entry, log_with_trash, open_at, path};
+use super::{because, last_entry, log_with_trash, open_at, open_trash, path, restore_as_new};
 use crate::partition::Log;
-use crate::segment::SNAPSHOT_SUFFIX;
+use crate::segment::{LOG_SUFFIX, SNAPSHOT_SUFFIX};
+use crate::testing::erase;
 
 /// Writes segment 0 with a batch each of the producers 0 and 1, and segment 2 with the abort marker of producer 0.
 fn write_transactions(log: &mut Log) {
@@ -20,8 +21,13 @@ fn write_transactions(log: &mut Log) {
         log.append_as_follower(&bytes, now).expect("no fault");
     }
     log.roll(log.end_offset()).expect("no fault");
-    let marker = EndMarker { commit: false, coordinator_epoch: 0 };
-    let bytes = marker.to_batch(ProducerId::new(0), epoch, now, (log.end_offset(), leader_epoch));
+    write_marker(log, 2, 0, false);
+}
+
+fn write_marker(log: &mut Log, offset: i64, producer: i64, commit: bool) {
+    let (marker, now) = (EndMarker { commit, coordinator_epoch: 0 }, Timestamp::new(0));
+    let position = (Offset::new(offset), LeaderEpoch::new(0));
+    let bytes = marker.to_batch(ProducerId::new(producer), ProducerEpoch::new(0), now, position);
     log.append_as_follower(&bytes, now).expect("no fault");
 }
 
@@ -36,7 +42,7 @@ fn transactions_return_in_place_after_the_producer_snapshot_was_lost() {
     let (mut log, trash) = open_at(&disk, 2).expect("no fault");
     let mut entry = last_entry(&trash);
     log.update_outcomes(&mut entry);
-    assert_eq!(entry.uncommitted, Some([0, 1].map(ProducerId::new).to_vec()));
+    assert_eq!([0, 1].map(|id| entry.recorded_outcome(ProducerId::new(id), entry.end)), [Some(false), None]);
     log.close().expect("no fault");
     log.restore_start(Offset::ZERO).expect("no fault");
     let end = log.end_offset();
@@ -58,4 +64,65 @@ fn an_extended_compaction_entry_lists_an_aborted_transaction_until_its_marker() 
             .expect("no fault");
     }
     assert_eq!(last_entry(&trash).uncommitted, Some(vec![ProducerId::new(1)]));
+}
+
+/// Asserts that a copy of `write_transactions` has no open transaction, and that producer 1 has this outcome.
+fn assert_outcomes(copy: &mut Log, commit: bool) {
+    let aborted = copy.aborted_between(Offset::ZERO, copy.end_offset()).expect("no fault");
+    let aborted: Vec<_> = aborted.iter().map(|it| it.producer.get()).collect();
+    assert_eq!(aborted, if commit { vec![0] } else { vec![0, 1] });
+    assert_eq!(copy.producers().open_transaction_count(), 0);
+}
+
+#[test]
+fn a_copy_gets_the_outcome_of_a_marker_after_a_gap_of_compaction() {
+    for commit in [true, false] {
+        let (mut log, trash) = log_with_trash(&MemDisk::new(), 1_000);
+        write_transactions(&mut log);
+        log.advance_start_offset(Offset::new(2), &because(TrashCause::RecordsDeleted)).expect("no fault");
+        write_marker(&mut log, 5, 1, commit);
+        write_marker(&mut log, 6, 1, !commit);
+        let mut entry = last_entry(&trash);
+        log.update_outcomes(&mut entry);
+        assert_outcomes(&mut restore_as_new(&trash, &entry, 0).expect("no fault"), commit);
+    }
+}
+
+#[test]
+fn a_copy_gets_the_outcome_of_a_marker_that_is_no_longer_local() {
+    for (commit, last_start) in [(true, 2), (false, 2), (true, 3), (false, 3)] {
+        let disk = MemDisk::new();
+        let (mut log, _trash) = log_with_trash(&disk, 1_000);
+        write_transactions(&mut log);
+        log.roll(log.end_offset()).expect("no fault");
+        for start in [2, last_start].map(Offset::new) {
+            log.advance_start_offset(start, &because(TrashCause::RecordsDeleted)).expect("no fault");
+        }
+        write_marker(&mut log, 3, 1, commit);
+        log.delete_segments_below(Offset::new(4), &erase()).expect("no fault");
+        let trash = open_trash(&disk);
+        let first = trash.entries(|it| it.start == Offset::ZERO).remove(0);
+        assert_outcomes(&mut restore_as_new(&trash, &first, 0).expect("no fault"), commit);
+    }
+}
+
+#[test]
+fn a_restore_does_not_reopen_a_transaction_whose_marker_was_compacted() {
+    let disk = MemDisk::new();
+    let (mut log, _trash) = log_with_trash(&disk, 1_000);
+    write_transactions(&mut log);
+    for (offset, producer) in [(3, 1), (4, 7), (5, 7)] {
+        log.roll(log.end_offset()).expect("no fault");
+        write_marker(&mut log, offset, producer, true);
+    }
+    log.advance_start_offset(Offset::new(2), &erase()).expect("no fault");
+    disk.open(&path(3, LOG_SUFFIX), OpenMode::ReadWrite).and_then(|it| it.truncate(0)).expect("no fault");
+    log.segments[1].size = 0;
+    disk.remove_file(&path(4, SNAPSHOT_SUFFIX)).expect("it exists");
+    log.restore_start(Offset::new(2)).expect("no fault");
+    let end = log.end_offset();
+    assert_eq!(log.last_stable_offset(end), end);
+    assert_eq!(log.aborted_between(Offset::new(2), end).expect("no fault").len(), 1);
+    log.reload_producers(end).expect("no fault");
+    assert_eq!(log.last_stable_offset(end), end);
 }
