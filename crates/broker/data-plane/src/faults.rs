@@ -43,9 +43,10 @@ pub enum FaultKind {
     Superseded,
     /// Deletions in the topic are due, and wait for the operator's confirmation after a migration.
     DeletionHeld,
-    /// Retention and compaction wait for the metadata, or retention waits for a timestamp in the future. With a resume
-    /// offset, compaction waits for disk space after a config change.
+    /// Retention and compaction wait for the metadata, or retention waits for a timestamp in the future.
     RemovalWaiting,
+    /// Compaction waits for disk space after a config change.
+    CompactionPostponed,
     /// Without agreed settings, a config file may have moved records to the trash. It matters only if the files differ.
     UnagreedRemoval,
     /// A trash entry that a command caused was erased for disk space.
@@ -65,7 +66,7 @@ pub struct ReplicaFault {
     pub kind: FaultKind,
     /// The details.
     pub error: String,
-    /// The offset after the unreadable records, if it is known, or the one at which a postponed compaction resumes.
+    /// The offset after the unreadable records, if it is known.
     pub resume_offset: Option<Offset>,
 }
 
@@ -98,11 +99,10 @@ impl DataPlane {
                 timestamp_wait(&state, now)
             };
             let held = held.chain(wait.map(|reason| (FaultKind::RemovalWaiting, reason, None)));
-            let postponed =
-                state.faults.postponed_compaction.filter(|_| state.settings.topic.cleanup.compact);
-            let held = held.chain(postponed.map(|offset| {
+            let is_postponed = state.faults.is_compaction_postponed && state.settings.topic.cleanup.compact;
+            let held = held.chain(is_postponed.then(|| {
                 let reason = "the disk has too little space to compact the log after a config change";
-                (FaultKind::RemovalWaiting, reason.to_owned(), Some(offset))
+                (FaultKind::CompactionPostponed, reason.to_owned(), None)
             }));
             all.extend(faults(&state).into_iter().chain(held).map(|(kind, error, resume_offset)| {
                 ReplicaFault {

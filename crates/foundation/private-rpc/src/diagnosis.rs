@@ -55,6 +55,8 @@ pub mod fault_kind {
     pub const REPORTED_TRASH_EVICTED: i8 = 12;
     /// Without agreed settings, a config file may have moved records to the trash. It matters only if the files differ.
     pub const UNAGREED_REMOVAL: i8 = 13;
+    /// Compaction waits for disk space after a config change.
+    pub const COMPACTION_POSTPONED: i8 = 14;
 }
 
 impl MirrorPartitionStatus {

@@ -245,9 +245,7 @@ impl LogCleaner {
             self.uncleanable.remove(&partition.key);
             partition.peek().faults.cleaner_error = None;
         }
-        let first_dirty = self.offsets.get(partition.key).unwrap_or(Offset::ZERO);
-        partition.peek().faults.postponed_compaction =
-            matches!(outcome, PassOutcome::Postponed).then_some(first_dirty);
+        partition.peek().faults.is_compaction_postponed = matches!(outcome, PassOutcome::Postponed);
         let backoff = match outcome {
             PassOutcome::Cleaned { to } => {
                 let has_moved = self.offsets.get(partition.key) != Some(to);
@@ -294,7 +292,7 @@ fn scan_log(
     });
     if found.is_none_or(|(_, plan)| plan.is_none()) {
         state.faults.cleaner_error = None;
-        state.faults.postponed_compaction = None;
+        state.faults.is_compaction_postponed = false;
     }
     Ok(found)
 }

@@ -27,8 +27,8 @@ pub struct FaultState {
     pub suspect: Option<Offset>,
     /// The error of the last compaction, and the log start offset at that time.
     pub cleaner_error: Option<(Offset, String)>,
-    /// The first dirty offset, if the last pass was postponed because it could evict trash entries.
-    pub postponed_compaction: Option<Offset>,
+    /// Whether the last pass was postponed because it could evict trash entries.
+    pub is_compaction_postponed: bool,
     /// The reason why the coordinator shard did not load, and the leader epoch of the attempt.
     pub shard_error: Option<(LeaderEpoch, String)>,
     /// The unreadable remote segments, by base offset.

@@ -114,10 +114,9 @@ fn check_held(node: &NodeObservation, report: &mut HealthReport) {
     }
 }
 
-/// Reports the compactions that wait for disk space. No other wait has a resume offset.
+/// Reports the compactions that wait for disk space.
 fn check_postponed(node: &NodeObservation, report: &mut HealthReport) {
-    let names: Vec<String> =
-        node.faults(fault_kind::REMOVAL_WAITING).filter(|it| it.resume_offset >= 0).map(name).collect();
+    let names: Vec<String> = node.faults(fault_kind::COMPACTION_POSTPONED).map(name).collect();
     if !names.is_empty() {
         let (id, names) = (node.id, text::some_of(&names));
         report.warn(

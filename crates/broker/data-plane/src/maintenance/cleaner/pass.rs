@@ -386,7 +386,7 @@ mod tests {
             let plane = &harness.data.plane;
             let is_reported = || {
                 let faults = harness.data.replica_faults();
-                faults.iter().any(|it| it.kind == FaultKind::RemovalWaiting && it.resume_offset.is_some())
+                faults.iter().any(|it| it.kind == FaultKind::CompactionPostponed)
             };
             let mut cleaner = LogCleaner::new(plane.clone());
             cleaner.finish_pass(&replica, PassOutcome::Postponed).await;

@@ -99,6 +99,7 @@ fn fault(image: &Image, fault: data_plane::ReplicaFault) -> ReplicaFault {
             FaultKind::Superseded => fault_kind::SUPERSEDED,
             FaultKind::DeletionHeld => fault_kind::DELETION_HELD,
             FaultKind::RemovalWaiting => fault_kind::REMOVAL_WAITING,
+            FaultKind::CompactionPostponed => fault_kind::COMPACTION_POSTPONED,
             FaultKind::UnagreedRemoval => fault_kind::UNAGREED_REMOVAL,
             FaultKind::TrashEvicted => fault_kind::TRASH_EVICTED,
             FaultKind::ReportedTrashEvicted => fault_kind::REPORTED_TRASH_EVICTED,
