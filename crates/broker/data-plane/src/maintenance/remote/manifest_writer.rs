@@ -62,7 +62,7 @@ pub enum TieringError {
     Listing(#[from] IncompleteListing),
     /// Records are missing between the manifest and the local log.
     #[error(
-        "{gap}; nothing was deleted. If a broker has used another remote storage, copy the missing segments from there. \
+        "{gap}. If a broker has used another remote storage, copy the missing segments from there. \
          To rebuild the manifest from the segments, create the object {folder}/{RECOVER}; \
          if that fails, let each other replica lead, which may still have the records; only then, \
          to give up the older records, copy their segments elsewhere, and also delete records up to offset {}", .gap.end()
