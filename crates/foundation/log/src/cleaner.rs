@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use disk::Disk;
-use model::{Offset, ProducerId, Timestamp};
+use model::{LeaderEpoch, Offset, ProducerId, Timestamp};
 
 use crate::error::LogError;
 use crate::options::LogConfig;
@@ -182,6 +182,10 @@ pub(crate) struct LogView {
     pub segments: Vec<SourceSegment>,
     /// The records below this offset belong to trash entries, and are retained for a restore.
     pub trash_end: Offset,
+    /// The log start offset.
+    pub start_offset: Offset,
+    /// The leader epoch at that offset.
+    pub start_epoch: Option<LeaderEpoch>,
     pub first_dirty: Offset,
     /// The end offset of the last of these segments.
     pub end: Offset,

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use disk::{Disk, DiskFile, OpenMode};
-use model::Offset;
+use model::{LeaderEpoch, Offset};
 use records::batch::BatchHeader;
 
 use crate::cleaner::{CleanerError, LogView, SourceSegment};
@@ -34,15 +34,17 @@ pub struct CleanedSegment {
     pub(crate) sources: Vec<SourceSegment>,
     /// The log's truncation count at the start of the pass.
     pub(crate) truncations: u64,
-    /// The end of the records that the pass retains for trash entries.
-    pub(crate) trash_end: Offset,
+    /// The log start offset at the start of the pass.
+    pub(crate) start_offset: Offset,
+    /// The leader epoch at that offset.
+    pub(crate) start_epoch: Option<LeaderEpoch>,
     /// Whether the replaced segments have messages of format 0 or 1, so that this one may end before them.
     pub(crate) has_legacy: bool,
     /// The offset after the last tombstone or marker that it omits because of its age, or 0.
     pub tombstone_end: Offset,
     /// The offset of the first batch that it omits, rewrites or moves to an earlier segment. A merge counts because the
     /// trash identifies the segments that it already has by their base offsets.
-    pub first_changed: Offset,
+    pub(crate) first_changed: Offset,
 }
 
 impl SegmentWriter {
@@ -103,7 +105,8 @@ impl SegmentWriter {
             segment,
             sources,
             truncations: view.truncations,
-            trash_end: view.trash_end,
+            start_offset: view.start_offset,
+            start_epoch: view.start_epoch,
             has_legacy,
             tombstone_end,
             first_changed,

@@ -15,7 +15,7 @@
 use std::io;
 use std::ops::Range;
 
-use model::{Offset, Timestamp};
+use model::{LeaderEpoch, Offset, Timestamp};
 
 use crate::cleaner::{
     CleanableRange, CleanedSegment, CleanerLimits, CleanerPass, CompactionConfig, LogView, SourceSegment,
@@ -119,6 +119,8 @@ impl Log {
             options: self.config.clone(),
             segments,
             trash_end: self.trash_end(),
+            start_offset: self.start_offset,
+            start_epoch: self.epoch_at(self.start_offset),
             first_dirty: cleanable.first_dirty,
             end: cleanable.end,
             clean_modified,
@@ -151,17 +153,23 @@ impl Log {
         is_unchanged
     }
 
+    /// Returns the log start offset that applies to a swap. If records went to the trash during the pass, the swap is
+    /// treated as if it had preceded their deletion, so that its disposal covers them too.
+    fn start_for_swap(&self, cleaned: &CleanedSegment) -> Offset {
+        if self.trash_end() > cleaned.start_offset { cleaned.start_offset } else { self.start_offset }
+    }
+
+    /// Returns the first changed offset that the disposal of a swap must cover, and a lower bound of its leader epoch.
+    pub fn first_changed_by(&self, cleaned: &CleanedSegment) -> (Offset, Option<LeaderEpoch>) {
+        let first = cleaned.first_changed.max(self.start_for_swap(cleaned));
+        (first, self.epoch_at(first).or(cleaned.start_epoch))
+    }
+
     /// Starts to swap in a cleaned segment. Returns false if a deletion or truncation has changed the segments
     /// that it replaces. Otherwise the caller must call [`CleanedSegment::sync_dir`] and then [`Log::finish_swap`].
     pub fn begin_swap(&mut self, cleaned: &CleanedSegment, disposal: &Disposal) -> Result<bool, LogError> {
         self.prepare_write()?;
         let Some(range) = self.replaced_range(cleaned) else { return Ok(false) };
-        // It may omit records that went to the trash during the pass. Formats 0 and 1 store only a batch's last offset.
-        let first_changed =
-            if cleaned.has_legacy { cleaned.segment.base_offset } else { cleaned.first_changed };
-        if self.trash_end() > cleaned.trash_end.max(first_changed) {
-            return Ok(false);
-        }
         if cleaned.has_legacy {
             self.raise_compacted_end(self.segments[range.end].base_offset)?;
         }
@@ -170,7 +178,7 @@ impl Log {
         // replica would otherwise have to truncate to the start of the log.
         self.write_epochs()?;
         let (base, end) = (cleaned.segment.base_offset, self.segments[range.end].base_offset);
-        let start = base.max(self.start_offset).min(end);
+        let start = base.max(self.start_for_swap(cleaned)).min(end);
         let disposal = &self.trash.disposal_of_merged(&self.removed(start, end, None), disposal);
         let uncommitted = disposal.reason().and_then(|_| self.uncommitted_across(end));
         let removed = self.removed(start, end, uncommitted);

@@ -208,9 +208,7 @@ fn swap(
         }
         let change = plane.trash.observe(partition.key.0, &state.settings).compaction;
         let change = change.or_else(|| {
-            let log = state.log.as_ref()?;
-            let first = cleaned.first_changed.max(log.start_offset());
-            let epoch = log.epoch_at(first);
+            let (first, epoch) = state.log.as_ref()?.first_changed_by(&cleaned);
             plane.protections(key, &state.settings).iter().find_map(|it| it.compaction_reason(first, epoch))
         });
         let evidence = plane.evidence(Some(partition.key.0));
@@ -304,9 +302,8 @@ fn handle_log_error(partition: &Partition, error: &LogError) -> PassOutcome {
 #[cfg(test)]
 mod tests {
     use log::trash::{Disposal, Reason};
-    use model::{LeaderEpoch, ProducerEpoch, ProducerId, Timestamp, TrashCause};
-    use record_schemas::metadata::{ConfigRecord, PartitionChangeRecord};
-    use records::batch::{BatchBuilder, BatchProducer, EndMarker, NewRecord};
+    use model::{Timestamp, TrashCause};
+    use record_schemas::metadata::PartitionChangeRecord;
 
     use super::*;
     use crate::faults::FaultKind;
@@ -314,10 +311,10 @@ mod tests {
     use crate::tests::compacted::{append_tombstones, compaction_configs};
     use crate::tests::{Harness, TOPIC, disk, partition, run, topic};
 
-    /// Starts a pass over the first segment at the time `now`, as if every replica had its tombstones.
-    fn begin_first_segment(replica: &Partition, now: Timestamp) -> CleanerPass {
+    /// Starts a pass over the first `count` segments at the time `now`, as if every replica had their tombstones.
+    fn begin_segments(replica: &Partition, count: usize, now: Timestamp) -> CleanerPass {
         let mut state = replica.write();
-        let end = state.log.as_ref().and_then(|log| log.base_offsets().nth(1)).expect("two segments");
+        let end = state.log.as_ref().and_then(|log| log.base_offsets().nth(count)).expect("enough segments");
         let rules = state.settings.compaction().expect("it is compacted");
         let rules =
             CompactionConfig { replicated_offset: end, tombstone_retention: Duration::from_secs(1), ..rules };
@@ -328,7 +325,7 @@ mod tests {
     }
 
     fn clean_first_segment(replica: &Partition, now: Timestamp) -> CleanedSegment {
-        let mut pass = begin_first_segment(replica, now);
+        let mut pass = begin_segments(replica, 1, now);
         loop {
             match pass.step().expect("no fault") {
                 CleanerStep::Progress(_) => {}
@@ -363,7 +360,7 @@ mod tests {
                 if !is_trash_on {
                     plane.trash.context.update(Duration::ZERO, 0);
                 }
-                let pass = begin_first_segment(&replica, Timestamp::new(1_000));
+                let pass = begin_segments(&replica, 1, Timestamp::new(1_000));
                 // The default threshold is a tenth of the disk.
                 let filler =
                     vec![0; usize::try_from(1_000_000 - free - disk.used_bytes()).expect("it is small")];
@@ -409,78 +406,45 @@ mod tests {
         });
     }
 
-    /// Appends an aborted transaction with two batches. Three tombstones follow the first batch, and three the marker.
-    fn append_aborted_transaction(log: &mut log::Log, timestamp: Timestamp) {
-        let (id, epoch, leader_epoch) = (ProducerId::new(1), ProducerEpoch::new(0), LeaderEpoch::new(0));
-        for base_sequence in [0, 2] {
-            let producer = BatchProducer { id, epoch, base_sequence };
-            let mut builder = BatchBuilder::new(log.end_offset(), leader_epoch).producer(producer, true);
-            for key in ["x", "y"] {
-                builder.push(&NewRecord { timestamp, key: Some(key.as_bytes()), ..NewRecord::default() });
-            }
-            let mut bytes = Vec::new();
-            builder.finish(&mut bytes).expect("no codec");
-            log.append_as_follower(&bytes, timestamp).expect("no fault");
-            if base_sequence > 0 {
-                let marker = EndMarker { commit: false, coordinator_epoch: 0 };
-                let bytes = marker.to_batch(id, epoch, timestamp, (log.end_offset(), leader_epoch));
-                log.append_as_follower(&bytes, timestamp).expect("no fault");
-            }
-            append_tombstones(log);
-        }
-    }
-
     #[test]
-    fn a_transaction_across_two_segments_stays_aborted_after_a_rejected_swap() {
+    fn a_rejected_swap_ends_the_pass() {
         run(async {
             let mut harness = Harness::open(&disk(), true).await;
             harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
             harness.apply_records(compaction_configs("t")).await;
-            let (name, value) = ("internal.segment.bytes".to_owned(), Some("300".to_owned()));
-            let config = ConfigRecord { resource_type: 2, resource_name: "t".to_owned(), name, value };
-            harness.apply_records(vec![config.into()]).await;
-            let replica = harness.data.plane.partitions().remove(0);
+            let plane = &harness.data.plane;
+            let replica = plane.partitions().remove(0);
+            append_tombstones(replica.write().log.as_mut().expect("it is online"));
             let rules = replica.peek().settings.compaction().expect("it is compacted");
-            let (start, now) = (Offset::new(1), Timestamp::new(1));
-            let pass = {
-                let mut state = replica.write();
-                let log = state.log.as_mut().expect("it is online");
-                append_aborted_transaction(log, now);
-                assert_eq!(log.base_offsets().nth(1), Some(Offset::new(5)));
-                let limits = CleanerLimits { map_bytes: 1 << 16, load_factor: 0.9, step_bytes: 1 << 16 };
-                let range = log.cleanable(&rules, None, Offset::new(11), now).expect("no fault");
-                let pass = log.begin_cleaning(&range, &rules, limits, now).expect("no fault");
-                let disposal = Disposal::Trash(Reason::new(TrashCause::RecordsDeleted, ""));
-                log.advance_start_offset(start, &disposal).expect("no fault");
-                pass
-            };
-            let outcome =
-                run_steps(&harness.data.plane, &replica, pass, rules, &CleanerThrottle::default()).await;
+            let cleaned = clean_first_segment(&replica, Timestamp::new(1_000));
+            assert!(swap(plane, &replica, cleaned, rules).expect("no fault"));
+
+            // The move needs the first segment's expired tombstone. A delete horizon would enlarge the second segment.
+            let pass = begin_segments(&replica, 2, Timestamp::new(9_000));
+            plane.moves.request(replica.key, replica.name.clone(), 1);
+            let size = || replica.peek().log.as_ref().expect("it is online").size_bytes();
+            let before = size();
+            let outcome = run_steps(plane, &replica, pass, rules, &CleanerThrottle::default()).await;
             assert!(matches!(outcome, PassOutcome::Aborted));
-            let mut state = replica.write();
-            let log = state.log.as_mut().expect("it is online");
-            assert_eq!(log.aborted_between(start, start.next()).expect("no fault").len(), 1);
+            assert_eq!(size(), before);
         });
     }
 
     #[test]
-    fn a_pass_ends_if_records_that_it_changes_go_to_the_trash_meanwhile() {
+    fn a_pass_completes_if_records_that_it_changes_go_to_the_trash_meanwhile() {
         run(async {
             let mut harness = Harness::open(&disk(), true).await;
             let (replica, rules) = enable_compaction(&mut harness).await;
-            let disposal = Disposal::Trash(Reason::new(TrashCause::RecordsDeleted, ""));
-            // The second pass knows of the entry from its start.
-            for is_swapped in [false, true] {
-                let cleaned = clean_first_segment(&replica, Timestamp::new(1_000));
+            let pass = begin_segments(&replica, 1, Timestamp::new(1_000));
+            {
+                let disposal = Disposal::Trash(Reason::new(TrashCause::RecordsDeleted, ""));
                 let mut state = replica.write();
                 let log = state.log.as_mut().expect("it is online");
                 log.advance_start_offset(Offset::new(1), &disposal).expect("no fault");
-                drop(state);
-                assert_eq!(
-                    swap(&harness.data.plane, &replica, cleaned, rules).expect("no fault"),
-                    is_swapped
-                );
             }
+            let outcome =
+                run_steps(&harness.data.plane, &replica, pass, rules, &CleanerThrottle::default()).await;
+            assert!(matches!(outcome, PassOutcome::Cleaned { .. }));
         });
     }
 

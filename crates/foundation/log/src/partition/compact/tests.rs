@@ -263,6 +263,45 @@ fn transactions_that_start_in_the_trash_keep_their_outcome() {
 }
 
 #[test]
+fn a_deletion_during_a_pass_has_the_result_of_one_after_it() {
+    let because = |cause| Disposal::Trash(Reason::new(cause, ""));
+    for (disposal, entry_start) in
+        [(because(TrashCause::CompactionChanged), Some(Offset::ZERO)), (crate::testing::erase(), None)]
+    {
+        let (mut log, trash) = log_with_trash(&MemDisk::new(), 4_000);
+        for segment in ["a=1, b=1, 9@0t: a=2", "9@1t: b=3, abort9, b=2"] {
+            write_segment(&mut log, segment, Codec::None);
+            log.roll(log.end_offset()).expect("no fault");
+        }
+        log.flush().expect("no fault");
+        // Each segment gets its own swap.
+        log.config.segment_bytes = 300;
+        let now = Timestamp::new(5_000);
+        let cleanable = log.cleanable(&RULES, None, log.end_offset(), now).expect("no fault");
+        let mut pass = log.begin_cleaning(&cleanable, &RULES, LIMITS, now).expect("no fault");
+        log.advance_start_offset(Offset::new(2), &because(TrashCause::RecordsDeleted)).expect("no fault");
+        let mut changes = Vec::new();
+        loop {
+            match pass.step().expect("no fault") {
+                CleanerStep::Progress(_) => {}
+                CleanerStep::Swap(cleaned) => {
+                    changes.push(log.first_changed_by(&cleaned));
+                    assert!(log.begin_swap(&cleaned, &disposal).expect("no fault"));
+                    let synced = cleaned.sync_dir();
+                    assert!(log.finish_swap(*cleaned, synced).expect("no fault"));
+                }
+                CleanerStep::Done(_) => break,
+            }
+        }
+        assert_eq!(changes, [1, 3].map(|it| (Offset::new(it), Some(LeaderEpoch::new(0)))));
+        let entries = trash.entries(|it| it.reason.cause == TrashCause::CompactionChanged);
+        assert_eq!(entries.iter().map(|it| it.start).min(), entry_start);
+        log.restore_start(Offset::ZERO).expect("no fault");
+        assert_eq!(show(&mut log), "0:a=1, [2-2] / [3-3], 4:abort9, 5:b=2");
+    }
+}
+
+#[test]
 fn aborted_records_are_removed_and_supersede_nothing() {
     check("a=1, 9@0t: a=2 b=2, 9@2t: c=3, abort9, b=9 / x=1", "0:a=1, [3-3], 4:abort9, 5:b=9");
 }
