@@ -42,12 +42,12 @@ pub fn plan_records(
                 in_place(partition, &local, related(index))
             };
             let oldest = entries.iter().filter(|it| tiered::can_return(it)).min_by_key(|it| it.start_offset);
-            let Some((plan, gap)) =
+            let Some((plan, gaps)) =
                 oldest.and_then(|it| tiered::in_place(partition, it, &remote[index], extend))
             else {
                 return extend(None);
             };
-            skipped.extend(gap.map(|offset| format!("{index} (from offset {offset})")));
+            skipped.extend((!gaps.is_empty()).then(|| format!("{index} ({})", some_of(&gaps))));
             Some(plan)
         });
         let is_covered =

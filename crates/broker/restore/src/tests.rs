@@ -2,7 +2,7 @@
 
 use metadata::{Image, MetadataDelta};
 use model::{Offset, Uuid};
-use private_rpc::diagnosis::{RestorePlan, TrashEntry, TrashListing, TrashQuery};
+use private_rpc::diagnosis::{OffsetGap, RestorePlan, TrashEntry, TrashListing, TrashQuery};
 use record_schemas::metadata::{
     DeletedConfig, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicDeletion, TopicRecord,
 };
@@ -229,6 +229,24 @@ fn remote_segments_return_in_place_with_the_local_records_that_were_never_upload
     let late = "2 records-deleted 0 20 1 remote gap contiguous;2 records-deleted 15 30 1";
     check(late, query(), "t [2, 1] remote 0, local unchanged..20!");
     check(late, TrashQuery { target: "u".to_owned(), ..query() }, "u [2] remote 0, local 15..30!");
+}
+
+#[test]
+fn a_restore_in_place_names_and_counts_each_gap() {
+    let remote =
+        "2 records-deleted 0 20 1 remote gap contiguous;2 records-deleted 30 40 1 remote gap contiguous";
+    for (local, named, count) in [
+        ("", "0 (offsets 5 to 7, offsets 20 to 29, offsets 40 to 49)", 13),
+        ("2 records-deleted 15 50 1 contiguous", "0 (offsets 5 to 7)", 3),
+    ] {
+        let mut listing = listing(&format!("{remote};{local}"), &[]);
+        for (index, start, end) in [(0, 5, 8), (0, 20, 30), (1, 40, 50)] {
+            listing.entries[index].gaps.push(OffsetGap { start, end });
+        }
+        let plan = plan_records(&image(&[7], true), &listing, &query()).expect("a plan");
+        assert!(plan.warnings.iter().any(|it| it.contains(named)), "{plan:?}");
+        assert_eq!(plan.partitions[0].skipped_offsets, count);
+    }
 }
 
 #[test]

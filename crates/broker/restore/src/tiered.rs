@@ -64,13 +64,13 @@ pub(crate) fn continue_topic(
 }
 
 /// Plans the restore in place back to the `oldest` selected of a partition's `remote` entries. `extend` plans the local
-/// logs, at least back to the given offset. Also returns the first offset that consumers will skip, if there is one.
+/// logs, at least back to the given offset. Also describes each range of offsets that consumers will skip.
 pub(crate) fn in_place(
     partition: &PartitionRegistration,
     oldest: &TrashEntry,
     remote: &[&TrashEntry],
     extend: impl FnOnce(Option<i64>) -> Option<RestoredPartition>,
-) -> Option<(RestoredPartition, Option<i64>)> {
+) -> Option<(RestoredPartition, Vec<String>)> {
     let mut returning: Vec<_> = remote.iter().filter(|it| it.end_offset > oldest.start_offset).collect();
     returning.sort_by_key(|it| it.start_offset);
     let reached =
@@ -82,7 +82,7 @@ pub(crate) fn in_place(
         None => it.holders.len() == partition.isr.len() || it.start_offset < oldest.start_offset,
     };
     let local = extend(gap).filter(is_useful);
-    let skipped = gap.filter(|_| local.is_none());
+    let first_skipped = gap.filter(|_| local.is_none());
     let local = local.or_else(|| {
         let mut holders: Vec<i32> = partition.isr.iter().map(|it| it.get()).collect();
         holders.sort_by_key(|node| *node != oldest.broker_id);
@@ -90,10 +90,20 @@ pub(crate) fn in_place(
             RestoredPartition { holders, start_offset: LOCAL_UNCHANGED, bytes: 0, ..from_entry(oldest) };
         oldest.is_contiguous.then_some(unchanged)
     })?;
+    let end_offset = returning.iter().map(|it| it.end_offset).fold(local.end_offset, i64::max);
+    let gaps = returning.iter().flat_map(|it| &it.gaps).map(|it| it.start..it.end.min(local.start_offset));
+    let gaps: Vec<_> = gaps.filter(|it| !it.is_empty()).collect();
+    let mut skipped: Vec<_> =
+        gaps.iter().map(|it| format!("offsets {} to {}", it.start, it.end - 1)).collect();
+    if skipped.is_empty() {
+        // A leader of an earlier release reports only `has_gap`.
+        skipped.extend(first_skipped.map(|offset| format!("from offset {offset}")));
+    }
     let plan = RestoredPartition {
         entry_id: String::new(),
         remote_start_offset: oldest.start_offset.min(local.start_offset),
-        end_offset: returning.iter().map(|it| it.end_offset).fold(local.end_offset, i64::max),
+        end_offset,
+        skipped_offsets: gaps.iter().map(|it| (it.end.min(end_offset) - it.start).max(0)).sum(),
         bytes: local.bytes + returning.iter().map(|it| it.bytes).sum::<i64>(),
         ..local
     };

@@ -235,6 +235,20 @@ impl Manifest {
         first..if shared.is_some_and(|it| it.base() <= own_end) { end } else { own_end.min(end) }
     }
 
+    /// Returns the offsets between the first trashed segment and the log start offset that no segment has.
+    pub fn trash_gaps(&self) -> Vec<Range<Offset>> {
+        let trashed = self.trash.iter().filter(|it| !it.is_diverged()).flat_map(|it| &it.segments);
+        let stored = trashed.chain(self.segments.first()).map(|it| (it.base().min(self.start), it.end));
+        let mut stored: Vec<_> = stored.chain([(self.start, self.start)]).collect();
+        stored.sort_unstable();
+        let (mut gaps, mut reached) = (Vec::new(), stored[0].0);
+        for (base, end) in stored {
+            gaps.extend((reached < base).then_some(reached..base));
+            reached = reached.max(end);
+        }
+        gaps
+    }
+
     fn remove_first(&mut self, count: usize, start: Offset, removal: &Removal) {
         let segments: Vec<_> = self.segments.drain(..count).collect();
         if let Removal::Trash(note) = removal {

@@ -54,6 +54,11 @@ pub fn restored_start(partition: &RestoredPartition) -> i64 {
     if partition.remote_start_offset >= 0 { partition.remote_start_offset } else { partition.start_offset }
 }
 
+/// Returns the number of restored offsets, which is an upper bound of the records.
+pub fn restored_count(partition: &RestoredPartition) -> i64 {
+    partition.end_offset.saturating_sub(restored_start(partition)).saturating_sub(partition.skipped_offsets)
+}
+
 #[cfg(test)]
 mod tests {
     use super::{RestorePlan, RestoredPartition, is_whole};

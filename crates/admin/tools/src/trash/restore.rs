@@ -4,7 +4,7 @@
 
 use clap::Args;
 use client::ClusterClient;
-use client::trash::{self, restored_start};
+use client::trash::{self, restored_count, restored_start};
 use model::TopicId;
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use serde_json::{Value, json};
@@ -124,7 +124,7 @@ fn print_plan(plan: &RestorePlan, is_served: bool, change: ChangeArguments, json
     let sum = |field: fn(&RestoredPartition) -> i64| {
         plan.partitions.iter().map(|it| u64::try_from(field(it)).unwrap_or(0)).fold(0, u64::saturating_add)
     };
-    let (records, bytes) = (sum(|it| it.end_offset.saturating_sub(restored_start(it))), sum(|it| it.bytes));
+    let (records, bytes) = (sum(restored_count), sum(|it| it.bytes));
     // Records that stayed in a segment of the live log have no size of their own.
     let size = if bytes > 0 { format!(" ({})", size::text(bytes)) } else { String::new() };
     let bound = if plan.partitions.iter().all(|it| it.is_available) { "" } else { "at least " };

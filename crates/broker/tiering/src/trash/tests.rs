@@ -151,6 +151,17 @@ fn records_that_were_never_uploaded_must_be_in_the_local_log() {
 }
 
 #[test]
+fn gaps_are_found_within_and_after_an_entry() {
+    assert!(deleted(&[5, 17]).trash_gaps().is_empty());
+    let mut manifest = deleted(&[35]);
+    upload(&mut manifest, "35..50");
+    restore(&mut manifest, 0, 50, 50);
+    manifest.advance_start(Offset::new(60), &trash(4));
+    let gaps = Vec::from_iter(manifest.trash_gaps().iter().map(|it| (it.start.get(), it.end.get())));
+    assert_eq!(gaps, [(30, 35), (50, 60)]);
+}
+
+#[test]
 fn local_records_return_without_the_remote_ones_before_them() {
     let mut manifest = deleted(&[35]);
     upload(&mut manifest, "35..50");

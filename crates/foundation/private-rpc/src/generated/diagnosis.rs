@@ -1882,6 +1882,8 @@ pub struct TrashEntry {
     pub segment_end_offset: i64,
     /// In every version, tag 11.
     pub lacks_records: bool,
+    /// In every version, tag 12.
+    pub gaps: Vec<OffsetGap>,
 }
 
 impl Wire for TrashEntry {
@@ -1915,6 +1917,9 @@ impl Wire for TrashEntry {
         if self.lacks_records {
             tags.put(11, &self.lacks_records, form)?;
         }
+        if !self.gaps.is_empty() {
+            tags.put(12, &self.gaps, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -1942,15 +1947,45 @@ impl Wire for TrashEntry {
             has_open_transactions: Wire::get(form, reader)?,
             segment_end_offset: 0,
             lacks_records: false,
+            gaps: Vec::new(),
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 10 => record.segment_end_offset = Wire::get(form, reader)?,
                 11 => record.lacks_records = Wire::get(form, reader)?,
+                12 => record.gaps = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
         })?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OffsetGap {
+    /// In every version.
+    pub start: i64,
+    /// In every version.
+    pub end: i64,
+}
+
+impl Wire for OffsetGap {
+    const SIZE_MIN: usize = <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.start.put(form, out)?;
+        self.end.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            start: Wire::get(form, reader)?,
+            end: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
     }
 }
@@ -2080,6 +2115,8 @@ pub struct RestoredPartition {
     pub diverged_at: i64,
     /// In every version, tag 13.
     pub is_incomplete: bool,
+    /// In every version, tag 14.
+    pub skipped_offsets: i64,
 }
 
 impl Wire for RestoredPartition {
@@ -2108,6 +2145,9 @@ impl Wire for RestoredPartition {
         if self.is_incomplete {
             tags.put(13, &self.is_incomplete, form)?;
         }
+        if self.skipped_offsets != 0 {
+            tags.put(14, &self.skipped_offsets, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -2126,6 +2166,7 @@ impl Wire for RestoredPartition {
             source_folder: String::new(),
             diverged_at: 0,
             is_incomplete: false,
+            skipped_offsets: 0,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -2133,6 +2174,7 @@ impl Wire for RestoredPartition {
                 11 => record.source_folder = Wire::get(form, reader)?,
                 12 => record.diverged_at = Wire::get(form, reader)?,
                 13 => record.is_incomplete = Wire::get(form, reader)?,
+                14 => record.skipped_offsets = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)

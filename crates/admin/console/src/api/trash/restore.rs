@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::extract::Query;
 use client::topics::await_metadata;
-use client::trash::{await_serving, restore_records, restore_topic, restored_start};
+use client::trash::{await_serving, restore_records, restore_topic, restored_count};
 use model::TrashCause;
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use serde::Serialize;
@@ -72,7 +72,7 @@ impl Plan {
             partitions: plan.partitions.len(),
             offline_partitions: count(|it| !it.is_available && !it.holders.is_empty()),
             missing_partitions: count(|it| it.holders.is_empty()),
-            records: sum(|it| it.end_offset.saturating_sub(restored_start(it))),
+            records: sum(restored_count),
             size_bytes: sum(|it| it.bytes),
             warnings: plan.warnings,
             topic: plan.topic,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TrashCause};
-use private_rpc::diagnosis::{TrashEntry, TrashQuery};
+use private_rpc::diagnosis::{OffsetGap, TrashEntry, TrashQuery};
 use record_schemas::metadata::DeletedTopic;
 use tiering::TrashNote;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -137,20 +137,20 @@ fn of_leader(
     let Some(manifest) = loaded.map(|it| &it.manifest).filter(|it| !it.trash().is_empty()) else {
         return Vec::new();
     };
-    let (expiry, objects) = (
-        TrashRules::of(plane, partition, &state).expiry,
-        remote_logs.objects(state.remote.folder(), partition.key.1),
-    );
+    let expiry = TrashRules::of(plane, partition, &state).expiry;
+    let objects = remote_logs.objects(state.remote.folder(), partition.key.1);
     let (mut entries, mut next, mut has_gap) = (Vec::new(), manifest.start(), false);
     // Readers skip a hole only between two segments.
     let mut is_joined = !manifest.segments().is_empty();
-    let mut can_return = true;
+    let (mut can_return, mut earlier_gaps) = (true, manifest.trash_gaps());
     for (index, entry) in manifest.trash().iter().enumerate().rev() {
         let (offsets, note) = (manifest.stored_offsets(index), &entry.note);
         if offsets.is_empty() || expiry.is_purged(note) {
             continue;
         }
+        let mut gaps = Vec::new();
         if !entry.is_diverged() {
+            gaps = earlier_gaps.split_off(earlier_gaps.partition_point(|it| it.start < offsets.start));
             has_gap |= offsets.end < next;
             can_return &= is_joined || !has_gap;
             (next, is_joined) = (offsets.start, true);
@@ -189,8 +189,8 @@ fn of_leader(
             is_remote: true,
             is_cause_active: !is_retained && SettingsHistory::is_in_effect(&note.detail, &state.settings),
             has_gap,
-            has_open_transactions: false,
-            lacks_records: false,
+            gaps: gaps.iter().map(|it| OffsetGap { start: it.start.get(), end: it.end.get() }).collect(),
+            ..TrashEntry::default()
         });
     }
     entries
