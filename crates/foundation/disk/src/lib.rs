@@ -68,6 +68,11 @@ pub struct DirEntry {
 pub trait Disk: Send + Sync + 'static {
     /// Opens a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
+    /// Opens a file for reads that bypass the page cache and leave it unchanged, if the file system supports that.
+    fn open_uncached(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.open(path, OpenMode::Read)
+    }
+
     /// Opens a file for secrets as [`OpenMode::ReadWrite`] does. A new file is accessible to its owner and group only.
     fn open_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         self.open(path, OpenMode::ReadWrite)

@@ -145,6 +145,13 @@ impl MemDisk {
         Ok(())
     }
 
+    /// Makes reads of these bytes of a file fail with EIO. An empty range ends the fault.
+    pub fn fail_reads(&self, path: &Path, bytes: std::ops::Range<u64>) -> io::Result<()> {
+        let file = self.lock().file(path)?;
+        locked(&file).unreadable = bytes;
+        Ok(())
+    }
+
     /// Blocks all access to these files while `during` runs, to simulate an unresponsive disk.
     pub fn stall(&self, paths: &[PathBuf], during: impl FnOnce()) {
         let files: Vec<FileRef> =
@@ -345,12 +352,7 @@ impl Drop for MemLock {
 
 impl DiskFile for MemFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
-        let file = locked(&self.file);
-        let bytes = file.bytes();
-        let from = usize::try_from(position).map_or(bytes.len(), |position| position.min(bytes.len()));
-        let len = buffer.len().min(bytes.len() - from);
-        buffer[..len].copy_from_slice(&bytes[from..from + len]);
-        Ok(len)
+        locked(&self.file).read(buffer, position)
     }
 
     fn is_cached(&self, _position: u64, _len: usize) -> bool {

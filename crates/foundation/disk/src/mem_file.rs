@@ -21,6 +21,8 @@ pub struct FileState {
     pub writeback_errors: u64,
     /// The modification time, or `None` if the disk's clock was never set.
     pub modified: Option<Timestamp>,
+    /// The bytes whose reads fail.
+    pub unreadable: std::ops::Range<u64>,
 }
 
 /// An unsynced change, with the data needed to undo it.
@@ -42,6 +44,17 @@ impl FileState {
     /// Returns the current contents.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    /// Reads at `position` until `buffer` is full or the file ends.
+    pub fn read(&self, buffer: &mut [u8], position: u64) -> std::io::Result<usize> {
+        let from = to_usize(position.min(self.len()));
+        let len = buffer.len().min(self.bytes.len() - from);
+        if self.unreadable.start.max(position) < self.unreadable.end.min((from + len) as u64) {
+            return Err(rustix::io::Errno::IO.into());
+        }
+        buffer[..len].copy_from_slice(&self.bytes[from..from + len]);
+        Ok(len)
     }
 
     /// Returns the length in bytes.

@@ -1,5 +1,7 @@
 //! The [`Disk`] implementation for the operating system's file system.
 
+#[cfg(target_os = "linux")]
+mod direct;
 mod hard_links;
 mod in_flight;
 
@@ -89,6 +91,12 @@ impl Disk for RealDisk {
         let file = retry_on_emfile(|| options.open(path))?;
         let shared = if writes { SharedFile::detect(&file, path)? } else { None };
         Ok(Arc::new(RealFile::new(file, shared)))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn open_uncached(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let _call = Call::begin();
+        Ok(Arc::new(direct::DirectFile::new(retry_on_emfile(|| File::open(path))?)))
     }
 
     fn open_private(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {

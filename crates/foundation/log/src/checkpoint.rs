@@ -14,6 +14,8 @@
 //! file therefore has an extra line, `__kastle_crc32c 2147483647 CHECKSUM_PREFIX`, which Kafka parses as a partition
 //! that it does not host. A file without this line, as written by Kafka, is accepted. Each log also compares its
 //! entry with its leader epoch checkpoint, because an intact file may be stale.
+//!
+//! [`RECOVERY_POINT`] ends with a similar line, which shows that its writer maintains the manifests of the logs.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -40,6 +42,8 @@ pub type CheckpointOffsets = BTreeMap<TopicPartition, Offset>;
 /// The start of the checksum line. No real topic has this partition index.
 const CHECKSUM_PREFIX: &str = "__kastle_crc32c 2147483647 ";
 
+/// The last line of [`RECOVERY_POINT`]. Kafka and release 0.4 drop it.
+const MANIFESTS_LINE: &str = "__kastle_manifests 2147483647 0\n";
 /// A line has at most about 300 bytes, and a directory holds far fewer than a million partitions.
 const FILE_BYTES_MAX: u64 = 512 << 20;
 
@@ -105,14 +109,25 @@ pub fn read(disk: &dyn Disk, dir: &Path, name: &str) -> Result<CheckpointOffsets
 /// Atomically replaces the checkpoint `name` in `dir`.
 pub fn write(disk: &dyn Disk, dir: &Path, name: &str, offsets: &CheckpointOffsets) -> io::Result<()> {
     let has_checksum = name == LOG_START && !offsets.is_empty();
-    let mut text = format!("0\n{}\n", offsets.len() + usize::from(has_checksum));
+    let mut text = format!("0\n{}\n", offsets.len() + usize::from(has_checksum || name == RECOVERY_POINT));
     for (partition, offset) in offsets {
         text.push_str(&format!("{} {} {offset}\n", partition.topic, partition.partition));
     }
     if has_checksum {
         text.push_str(&checksum_line(&text));
+    } else if name == RECOVERY_POINT {
+        text.push_str(MANIFESTS_LINE);
     }
     write_atomically(disk, &dir.join(name), text.as_bytes())
+}
+
+/// Whether [`RECOVERY_POINT`] exists in `dir`, and may have been written by a broker that does not maintain manifests.
+pub(crate) fn has_foreign_recovery_points(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+    match read_file(disk, &dir.join(RECOVERY_POINT), FILE_BYTES_MAX) {
+        Ok(bytes) => Ok(!bytes.ends_with(MANIFESTS_LINE.as_bytes())),
+        Err(error) if disk::is_temporary(&error) => Err(error),
+        Err(error) => Ok(error.kind() != io::ErrorKind::NotFound),
+    }
 }
 
 fn checksum_line(before: &str) -> String {
@@ -122,7 +137,7 @@ fn checksum_line(before: &str) -> String {
 /// Verifies and removes the checksum line. Returns the remaining text and the number of lines removed.
 fn strip_checksum(text: &str) -> Result<(&str, usize), CheckpointError> {
     match text.rfind(CHECKSUM_PREFIX).map(|at| text.split_at(at)) {
-        None => Ok((text, 0)),
+        None => Ok(text.strip_suffix(MANIFESTS_LINE).map_or((text, 0), |before| (before, 1))),
         Some((before, line)) if line == checksum_line(before) => Ok((before, 1)),
         Some(_) => Err(CheckpointError::Checksum),
     }

@@ -30,6 +30,7 @@ use model::{LeaderEpoch, Offset, ProducerId, Timestamp};
 use crate::error::LogError;
 use crate::options::LogConfig;
 use crate::producers::LastBatch;
+use crate::summary::Digest;
 use crate::transactions::AbortedTxn;
 pub use pass::{CleanerPass, CleanerStats, CleanerStep};
 pub use writer::CleanedSegment;
@@ -171,6 +172,8 @@ impl CleanerError {
 pub(crate) struct SourceSegment {
     pub base_offset: Offset,
     pub size: u32,
+    /// `None` if the segment is unverified.
+    pub digest: Option<Digest>,
 }
 
 /// A snapshot of a log, taken at the start of a cleaner pass.
@@ -178,7 +181,7 @@ pub(crate) struct LogView {
     pub disk: Arc<dyn Disk>,
     pub dir: PathBuf,
     pub options: LogConfig,
-    /// The segments from the first one of the log to the last cleanable one.
+    /// The segments from the first one above all damage to the last cleanable one.
     pub segments: Vec<SourceSegment>,
     /// The records below this offset belong to trash entries, and are retained for a restore.
     pub trash_end: Offset,

@@ -140,6 +140,20 @@ impl LeaderEpochCache {
         self.check_invariants(2);
     }
 
+    /// Adds the entries that are consistent with the others. An epoch gets the lower of two start offsets.
+    pub(crate) fn merge(&mut self, entries: impl Iterator<Item = (LeaderEpoch, Offset)>) {
+        for (epoch, start) in entries {
+            let at = self.starts.partition_point(|it| it.0 < epoch);
+            if at == self.starts.partition_point(|it| it.1 < start)
+                && self.starts.get(at).is_none_or(|it| it.1 > start)
+            {
+                self.starts.insert(at, (epoch, start));
+                self.starts.dedup_by_key(|it| it.0);
+                self.dirty = true;
+            }
+        }
+    }
+
     /// Returns the start offset of each epoch.
     pub fn starts(&self) -> impl DoubleEndedIterator<Item = Offset> {
         self.starts.iter().map(|&(_, start)| start)

@@ -31,6 +31,14 @@ pub enum LogError {
         /// A description of the corruption.
         reason: String,
     },
+    /// A read has reached known [damage](crate::integrity::Damage).
+    #[error("{}: offsets {} to {} are damaged; run `kastle doctor` for the state of the repair", .path.display(), .offsets.start, .offsets.end.plus(-1))]
+    Damaged {
+        /// The segment file.
+        path: PathBuf,
+        /// The damaged range.
+        offsets: std::ops::Range<Offset>,
+    },
     /// A symbolic link does not lead to the log.
     #[error("{} is a symbolic link that does not lead to the log: {reason}; mount its disk or repair the link, and restart the node", .path.display())]
     BrokenLink {
@@ -76,6 +84,7 @@ impl LogError {
             Self::Io { .. }
             | Self::Poisoned(_)
             | Self::Corrupt { .. }
+            | Self::Damaged { .. }
             | Self::BrokenLink { .. }
             | Self::CaseCollision { .. }
             | Self::Exists(_) => ErrorCode::KafkaStorageError,

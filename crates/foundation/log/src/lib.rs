@@ -6,25 +6,32 @@
 
 pub mod checkpoint;
 pub mod cleaner;
+mod damage;
 pub mod deletion_hold;
 pub mod dirs;
 pub mod epochs;
 mod error;
 pub mod index;
+pub mod integrity;
 mod local_host;
 mod log_end;
+mod manifest;
 mod options;
 mod partition;
 pub mod partition_metadata;
+pub mod prefixes;
 pub mod producers;
 mod recent_writes;
 pub mod remote_folder;
+mod repair;
 mod salvage;
 mod segment;
+mod summary;
 #[cfg(test)]
 mod testing;
 pub mod transactions;
 pub mod trash;
+mod verifier;
 
 pub use error::LogError;
 pub use local_host::LocalHost;

@@ -8,7 +8,7 @@
 //!
 //! Invariants:
 //! - The offsets are ordered as in the diagram, and a batch never starts below the log end offset.
-//! - Segment files contain only complete batches; anything else is truncated.
+//! - Segment files contain only complete batches; anything else is truncated, or is [damage](crate::integrity).
 //! - Records below the recovery point are synced. Later records may be lost in a power failure.
 //! - After a failed write or sync, the log is poisoned and rejects writes, because the state on disk is
 //!   unknown.
@@ -21,6 +21,7 @@ mod compact;
 mod compacted_end;
 mod inherited;
 mod leader_epochs;
+mod listing;
 mod lookup;
 mod mirror;
 mod open;
@@ -28,11 +29,13 @@ mod preallocate;
 mod prefetch;
 mod proposals;
 mod read;
+mod replace;
 mod restore;
 mod retention;
 mod temp_files;
 mod transactions;
 mod truncate;
+mod verify;
 mod whole;
 
 use std::io;
@@ -47,11 +50,13 @@ use removal::Arrivals;
 
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
+use crate::manifest::{ManifestFile, ManifestWrite};
 use crate::options::LogConfig;
 use crate::partition_metadata;
 use crate::producers::{PendingVerifications, ProducerError, ProducerStateManager};
 use crate::recent_writes::RecentWrites;
 use crate::segment::{LogSegment, ScanError};
+use crate::summary::SegmentSummary;
 use crate::trash::LogTrash;
 use crate::trash::remove::{Clearance, Retired};
 pub use append::{LeaderAppendRules, LogAppendInfo, ValidatedBatch};
@@ -172,6 +177,7 @@ pub struct Log {
     tombstone_end: Offset,
     /// Descriptions of the corrupt files that were repaired or discarded.
     repairs: Vec<String>,
+    manifest: Box<ManifestFile>,
 }
 
 /// The files to sync to make all records below `end` durable. The sync runs without the log's lock.
@@ -184,6 +190,9 @@ pub struct PendingSync {
     /// next round.
     end: Offset,
     truncations: u64,
+    /// The active segment, if the sync covers it.
+    active: Option<SegmentSummary>,
+    manifest: Option<Box<ManifestWrite>>,
 }
 
 /// A successful sync.
@@ -191,6 +200,9 @@ pub struct PendingSync {
 pub struct CompletedSync {
     end: Offset,
     truncations: u64,
+    active: Option<SegmentSummary>,
+    /// Whether the manifest lacked disk space or a file descriptor.
+    is_manifest_deferred: bool,
 }
 
 impl PendingSync {
@@ -202,7 +214,16 @@ impl PendingSync {
         if let Some((disk, dir)) = &self.dir {
             disk.sync_dir(dir)?;
         }
-        Ok(CompletedSync { end: self.end, truncations: self.truncations })
+        let is_manifest_deferred = match self.manifest.as_ref().map_or(Ok(()), |it| it.write()) {
+            Err(error) if !is_temporary(&error) => return Err(error),
+            written => written.is_err(),
+        };
+        Ok(CompletedSync {
+            end: self.end,
+            truncations: self.truncations,
+            active: self.active,
+            is_manifest_deferred,
+        })
     }
 }
 
@@ -263,9 +284,14 @@ impl Log {
         self.poisoned
     }
 
-    /// Whether any closed segment is not yet synced.
+    /// Whether any closed segment is not yet synced, or waits for a sync to be listed.
     pub fn has_unsynced_roll(&self) -> bool {
-        self.segments.last().is_some_and(|active| self.recovery_point < active.base_offset)
+        let base = self.active_segment().base_offset;
+        self.recovery_point < base
+            || (self.manifest.is_dirty
+                && self.segments.len() > 1
+                && self.recovery_point == base
+                && base < self.end_offset)
     }
 
     /// Returns the producer state.
@@ -306,7 +332,11 @@ impl Log {
         self.write_epochs()?;
         let (files, end) = self.poison_unless_temporary(Self::take_unsynced_files, "open the files of")?;
         let dir = std::mem::take(&mut self.dir_unsynced).then(|| (self.disk.clone(), self.dir.clone()));
-        Ok(Some(PendingSync { files, dir, end, truncations: self.truncations }))
+        let (active, manifest) = (
+            self.active_segment().summary.filter(|it| it.end <= end),
+            self.prepare_listing(end).map(Box::new),
+        );
+        Ok(Some(PendingSync { files, dir, end, truncations: self.truncations, active, manifest }))
     }
 
     /// Applies the result of a sync. A failure poisons the log, because a later sync could succeed without
@@ -316,6 +346,7 @@ impl Log {
             if is_exhausted(&source) {
                 // A sync opens only the directory, after all files were synced.
                 self.dir_unsynced = true;
+                self.manifest.is_dirty |= self.segments.len() > 1;
             } else {
                 self.poisoned = true;
             }
@@ -325,7 +356,12 @@ impl Log {
         self.check_not_poisoned()?;
         if synced.truncations == self.truncations {
             self.recovery_point = self.recovery_point.max(synced.end);
+            // Retention or the cleaner may have withdrawn the segment meanwhile.
+            if let Some(active) = synced.active.filter(|it| it.base == self.active_segment().base_offset) {
+                self.manifest.list(active);
+            }
         }
+        self.manifest.is_dirty |= synced.is_manifest_deferred;
         self.check_invariants();
         Ok(())
     }
@@ -389,6 +425,7 @@ impl Log {
             self.write_producer_snapshot(self.end_offset)?;
         }
         self.write_txn_index_checksums()?;
+        self.store_manifest()?;
         self.release();
         Ok(())
     }
@@ -431,7 +468,8 @@ impl Log {
     /// Must be called before every change to the log's files.
     fn prepare_write(&mut self) -> Result<(), LogError> {
         self.check_not_poisoned()?;
-        self.finish_truncation()
+        self.finish_truncation()?;
+        self.finish_replacement()
     }
 
     /// Runs `operation` and poisons the log if it fails, unless it only ran out of file descriptors.

@@ -6,22 +6,25 @@
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use disk::open_files::FileSlot;
 use disk::{Disk, DiskFile, OpenMode};
 use model::{Offset, Timestamp};
 use records::batch::{BatchError, BatchHeader, HEADER_BYTES};
 
+use crate::damage::{Damage, MissingFile};
 use crate::index::{IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
 use crate::recent_writes::RecentWrites;
+use crate::summary::SegmentSummary;
 use crate::transactions::TransactionIndex;
 
 /// The suffix of files that are scheduled for deletion.
 pub const DELETED_SUFFIX: &str = ".deleted";
 /// The suffix of the file that contains the batches.
 pub const LOG_SUFFIX: &str = ".log";
-const INDEX_SUFFIX: &str = ".index";
+/// The suffix of an offset index.
+pub const INDEX_SUFFIX: &str = ".index";
 const TIME_INDEX_SUFFIX: &str = ".timeindex";
 /// The suffix of a transaction index.
 pub const TRANSACTION_INDEX_SUFFIX: &str = ".txnindex";
@@ -68,6 +71,19 @@ pub struct LogSegment {
     pub txn_index: TransactionIndex,
     /// Whether the transaction index was verified or was built by this process.
     pub is_txn_index_verified: bool,
+    /// The summary of all batches as they were appended or verified, or `None` if the segment is unverified.
+    pub summary: Option<SegmentSummary>,
+    /// The damaged ranges, in order. `size` includes their bytes, even if the file lacks them.
+    pub damage: Vec<Damage>,
+}
+
+/// Distinguishes a segment from one that replaces it.
+pub struct SegmentId(Weak<FileSlot>);
+
+impl PartialEq for SegmentId {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.ptr_eq(&other.0)
+    }
 }
 
 /// A batch header with the batch's position in its segment.
@@ -118,7 +134,40 @@ impl LogSegment {
             is_time_index_verified: size == 0,
             txn_index: if size == 0 { TransactionIndex::empty() } else { TransactionIndex::default() },
             is_txn_index_verified: size == 0,
+            summary: (size == 0).then(|| SegmentSummary::new(base)),
+            damage: Vec::new(),
         }
+    }
+
+    /// Returns the identity of the segment.
+    pub fn id(&self) -> SegmentId {
+        SegmentId(Arc::downgrade(&self.file))
+    }
+
+    /// Returns a cursor over the segment's `file` from `position` on, which skips the damage.
+    pub fn cursor(&self, file: Arc<dyn DiskFile>, position: u32) -> BatchCursor {
+        let skipped = self.damage.iter().rev().map(|it| it.span.clone()).collect();
+        BatchCursor { skipped, ..BatchCursor::new(file, position, self.size) }
+    }
+
+    /// Whether `damage` has other ranges than the known damage.
+    pub fn has_other_damage(&self, damage: &[Damage]) -> bool {
+        self.damage
+            .iter()
+            .map(|it| (&it.offsets, &it.span))
+            .ne(damage.iter().map(|it| (&it.offsets, &it.span)))
+    }
+
+    /// Replaces the damage. The file is reopened, because an operator may have replaced it.
+    pub fn set_damage(&mut self, mut damage: Vec<Damage>) {
+        for new in &mut damage {
+            new.unstable_from =
+                self.damage.iter().filter(|it| it.overlaps(&new.offsets)).find_map(|it| it.unstable_from);
+        }
+        if !self.damage.is_empty() {
+            self.close_file();
+        }
+        (self.damage, self.recent_writes, self.verified_range) = (damage, RecentWrites::default(), 0..0);
     }
 
     /// Returns the file, opening it if necessary.
@@ -126,7 +175,15 @@ impl LogSegment {
         // Do not create the file if it should have data: one that was deleted concurrently must not reappear
         // empty.
         let mode = if self.size > 0 { OpenMode::WriteExisting } else { OpenMode::ReadWrite };
-        self.file.get(disk.open_files(), || disk.open(&self.path(dir), mode))
+        match self.file.get(disk.open_files(), || disk.open(&self.path(dir), mode)) {
+            Err(error)
+                if error.kind() == io::ErrorKind::NotFound
+                    && self.damage.iter().any(|it| it.span == (0..self.size)) =>
+            {
+                Ok(Arc::new(MissingFile))
+            }
+            opened => opened,
+        }
     }
 
     /// Closes the file until its next use, unless it is in use or has unsynced writes.
@@ -413,6 +470,8 @@ pub struct BatchCursor {
     buffer_position: u32,
     /// The size of the next read.
     read_bytes: usize,
+    /// The damaged bytes that are still ahead, last first.
+    skipped: Vec<Range<u32>>,
 }
 
 /// The reason a scan cannot continue.
@@ -434,11 +493,20 @@ pub enum ScanError {
 impl BatchCursor {
     /// Creates a cursor over `position..end`. A batch must start at `position`.
     pub fn new(file: Arc<dyn DiskFile>, position: u32, end: u32) -> Self {
-        Self { file, position, end, buffer: Vec::new(), buffer_position: 0, read_bytes: CURSOR_BUFFER_BYTES }
+        Self {
+            file,
+            position,
+            end,
+            buffer: Vec::new(),
+            buffer_position: 0,
+            read_bytes: CURSOR_BUFFER_BYTES,
+            skipped: Vec::new(),
+        }
     }
 
     /// Returns the next batch, or `None` at the end. An error does not advance the cursor.
     pub fn next(&mut self) -> Result<Option<FileBatch>, ScanError> {
+        self.skip_damage();
         if self.position >= self.end {
             return Ok(None);
         }
@@ -459,6 +527,7 @@ impl BatchCursor {
 
     /// Returns the header of the next batch without advancing.
     pub fn peek_header(&mut self) -> Result<BatchHeader, ScanError> {
+        self.skip_damage();
         let position = self.position;
         BatchHeader::parse(self.peek()?).map_err(|error| ScanError::Batch { position, error })
     }
@@ -468,12 +537,21 @@ impl BatchCursor {
         self.position
     }
 
+    #[inline]
+    fn skip_damage(&mut self) {
+        while let Some(span) = self.skipped.pop_if(|it| it.start <= self.position) {
+            self.position = self.position.max(span.end).min(self.end);
+        }
+    }
+
     /// Returns the header bytes at the current position, which may be incomplete.
     fn peek(&mut self) -> io::Result<&[u8]> {
         let buffered = self.buffer_position..self.buffer_position + self.buffer.len() as u32;
         let needed = HEADER_BYTES.min((self.end - self.position) as usize) as u32;
         if !(buffered.contains(&self.position) && self.position + needed <= buffered.end) {
-            let len = self.read_bytes.min((self.end - self.position) as usize);
+            // Damaged bytes may be unreadable.
+            let end = self.skipped.last().map_or(self.end, |it| it.start.min(self.end));
+            let len = self.read_bytes.min((end - self.position) as usize);
             self.buffer.resize(len, 0);
             let read = self.file.read_at(&mut self.buffer, u64::from(self.position))?;
             self.buffer.truncate(read);

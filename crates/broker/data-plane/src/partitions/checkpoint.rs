@@ -6,12 +6,18 @@ use std::sync::Arc;
 use disk::is_temporary;
 use log::checkpoint::{CheckpointOffsets, HIGH_WATERMARK, LOG_START, PER_LOG_CHECKPOINTS, RECOVERY_POINT};
 use log::dirs::RunningMarker;
+use log::integrity::prefixes::SyncedPrefixes;
 use model::Offset;
 
 use crate::partitions::plane::PlaneState;
 
-/// Collects the entries of checkpoint `name`, by log directory. Blocks on the file system.
-fn collect_entries(plane: &PlaneState, name: &str) -> Vec<io::Result<CheckpointOffsets>> {
+/// Collects the entries of checkpoint `name`, by log directory, and the `prefixes` with the recovery points. Blocks on
+/// the file system.
+fn collect_entries(
+    plane: &PlaneState,
+    name: &str,
+    prefixes: &mut [SyncedPrefixes],
+) -> Vec<io::Result<CheckpointOffsets>> {
     let mut offsets: Vec<io::Result<CheckpointOffsets>> =
         plane.dirs.all.iter().map(|_| Ok(CheckpointOffsets::new())).collect();
     for partition in plane.partitions() {
@@ -26,6 +32,9 @@ fn collect_entries(plane: &PlaneState, name: &str) -> Vec<io::Result<CheckpointO
             offsets[dir] = Err(error);
         }
         let Some(log) = &state.log else { continue };
+        if name == RECOVERY_POINT {
+            prefixes[dir].extend(log.synced_prefix().map(|it| (partition.name.clone(), it)));
+        }
         let offset = match name {
             HIGH_WATERMARK => state.replica.high_watermark(),
             // The next startup must validate the same suspect range as this one.
@@ -85,12 +94,18 @@ async fn write_for(plane: &Arc<PlaneState>, name: &'static str, reason: WriteRea
         if !plane.has_applied_metadata() {
             return;
         }
-        let offsets = collect_entries(&plane, name);
+        let mut prefixes = vec![SyncedPrefixes::new(); dirs.all.len()];
+        let offsets = collect_entries(&plane, name, &mut prefixes);
         for (dir_index, ((dir, _), offsets)) in dirs.all.iter().zip(offsets).enumerate() {
             if dirs.failed.contains(dir_index) {
                 continue;
             }
-            let written = offsets.and_then(|it| dirs.checkpoints.write(dirs.disk.as_ref(), dir, name, &it));
+            let written = offsets.and_then(|it| {
+                if name == RECOVERY_POINT {
+                    dirs.checkpoints.write_prefixes(dirs.disk.as_ref(), dir, &prefixes[dir_index])?;
+                }
+                dirs.checkpoints.write(dirs.disk.as_ref(), dir, name, &it)
+            });
             if let Ok(true) = written {
                 RunningMarker::touch(dirs.disk.as_ref(), dir, plane.options.clock.wall());
             } else if let Err(error) = written {

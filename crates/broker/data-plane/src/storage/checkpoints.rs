@@ -6,6 +6,7 @@
 //! retried every second, and the directory's followers do not fetch until it succeeds.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use disk::Disk;
 use locks::{Mutex, MutexGuard};
 use log::checkpoint::{self, CLEANER_OFFSET, CheckpointOffsets, PER_LOG_CHECKPOINTS};
+use log::integrity::prefixes::{self, SyncedPrefixes};
 use model::{Offset, TopicPartition};
 
 /// Retry interval of pending writes.
@@ -78,6 +80,22 @@ impl Checkpoints {
             self.set_state(dir, name, written);
         }
         Ok(is_changed)
+    }
+
+    /// Writes the synced prefixes of the logs in `dir`, unless it already has them. The recovery points must follow. A full
+    /// disk is no error, and only leaves the active segments unverified after a restart.
+    pub fn write_prefixes(&self, disk: &dyn Disk, dir: &Path, entries: &SyncedPrefixes) -> io::Result<()> {
+        let (text, mut hasher) = (prefixes::encode(entries), DefaultHasher::new());
+        hasher.write(text.as_bytes());
+        let written = CheckpointState::Written(hasher.finish());
+        let previous = self.states().remove(&(prefixes::FILE_NAME, dir.to_owned()));
+        if previous != Some(written)
+            && let Err(error) = prefixes::write(disk, dir, &text)
+        {
+            return if disk::is_full(&error) { Ok(()) } else { Err(error) };
+        }
+        self.set_state(dir, prefixes::FILE_NAME, written);
+        Ok(())
     }
 
     /// Marks the checkpoint `name` of `dir` as invalid until its next write.

@@ -44,7 +44,8 @@ pub fn disposal_after_failed_swap() -> Disposal {
 
 /// Whether `current` has the offsets of the other log of its move, in `dir`. It may be damaged, or restored from a backup.
 pub fn is_redundant(disk: &dyn Disk, dir: &Path, current: &Log) -> bool {
-    !current.lacks_oldest_segments()
+    !current.is_damaged()
+        && !current.lacks_oldest_segments()
         && LogEnd::read(disk, dir, Offset::new(i64::MAX)).is_ok_and(|end| end.offset <= current.end_offset())
 }
 

@@ -16,6 +16,7 @@ use log::checkpoint::{
     self, CLEANER_OFFSET, CheckpointOffsets, HIGH_WATERMARK, LOG_START, PER_LOG_CHECKPOINTS, RECOVERY_POINT,
 };
 use log::dirs::log_dir::{self, DirName};
+use log::integrity::prefixes;
 use log::trash::{LogTrash, Trash};
 use log::{Log, LogConfig, LogError, RecoveryParams, RecoveryReport};
 use model::{Offset, TopicPartition, is_planted};
@@ -316,6 +317,7 @@ fn collect(
     let disk = load_options.disk.as_ref();
     let failed = |error: std::io::Error| DataPlaneError::for_dir(dir, &error);
     let entries = disk.list(dir).map_err(failed)?;
+    let prefixes = prefixes::load(disk, dir, recovery).map_err(failed)?;
     // The cleaner reads this checkpoint too, and reports any error.
     let cleaned = match checkpoint::read(disk, dir, CLEANER_OFFSET) {
         Err(error) if error.is_exhausted() => return Err(DataPlaneError::OutOfDescriptors(dir.to_owned())),
@@ -365,6 +367,7 @@ fn collect(
             start_offset: at(start),
             verifies_start: true,
             first_dirty: at(&cleaned),
+            synced_prefix: prefixes.get(&partition).copied(),
             high_watermark: if load_options.lost_power { Offset::ZERO } else { at(high_watermarks) },
         };
         let (is_link, high_watermark) = (entry.is_link, at(high_watermarks));

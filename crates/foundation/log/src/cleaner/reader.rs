@@ -1,6 +1,6 @@
 //! Reads a segment sequentially, in chunks of complete batches.
 //!
-//! Every CRC is verified, because a rewritten batch gets a new CRC that would hide earlier corruption.
+//! Every CRC and the digest are verified, because a rewritten segment gets new ones that would hide earlier corruption.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use records::batch::{BatchError, BatchHeader, Batches, HEADER_BYTES};
 
 use crate::cleaner::{CleanerError, LogView, SourceSegment};
 use crate::segment::{LOG_SUFFIX, file_name};
+use crate::summary::Digest;
 
 /// Larger than any request. A batch length above this is treated as corruption, and no memory is allocated
 /// for it.
@@ -29,6 +30,9 @@ pub(super) struct SegmentReader {
     /// The offset after the last batch read.
     next_offset: Offset,
     buffer: Vec<u8>,
+    source: SourceSegment,
+    /// The digest of the batches read so far.
+    digest: Digest,
 }
 
 impl SegmentReader {
@@ -47,6 +51,8 @@ impl SegmentReader {
             end: source.size,
             next_offset,
             buffer: Vec::new(),
+            source,
+            digest: Digest::default(),
         })
     }
 
@@ -79,6 +85,10 @@ impl SegmentReader {
         let len = self.check()?;
         self.chunk_position = self.position;
         self.position += len as u32;
+        if self.is_at_end() && self.source.digest.is_some_and(|it| it != self.digest) {
+            self.next_offset = self.source.base_offset;
+            return Err(self.corrupt(0, &"the batch headers do not have the segment's digest"));
+        }
         Ok(&self.buffer[..len])
     }
 
@@ -122,6 +132,7 @@ impl SegmentReader {
             }
             self.next_offset = batch.header.next_offset();
             len += batch.bytes().len();
+            self.digest += Digest::of(&batch.header);
         }
         Ok(len)
     }

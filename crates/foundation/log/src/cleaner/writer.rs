@@ -76,6 +76,9 @@ impl SegmentWriter {
         let position = u64::from(self.segment.size);
         self.file.write_at(bytes, position).map_err(CleanerError::from_write(&self.path))?;
         for header in headers {
+            if let Some(summary) = &mut self.segment.summary {
+                summary.push(header);
+            }
             self.segment.on_append(header, header.max_timestamp, self.index_interval);
         }
         Ok(())
@@ -145,7 +148,7 @@ fn cleaned_path(dir: &Path, source: SourceSegment, suffix: &str) -> PathBuf {
 }
 
 fn discard(disk: &dyn Disk, dir: &Path, segment: &LogSegment) {
-    let source = SourceSegment { base_offset: segment.base_offset, size: 0 };
+    let source = SourceSegment { base_offset: segment.base_offset, size: 0, digest: None };
     for suffix in SEGMENT_SUFFIXES {
         let _ = disk.remove_file(&cleaned_path(dir, source, suffix));
     }

@@ -21,6 +21,8 @@ use crate::{epochs, partition_metadata, transactions};
 
 /// The marker file in a log whose complete copy in another log directory is about to replace it.
 pub const MOVED_AWAY: &str = "moved-away";
+/// The file that lists the batches that a log must have.
+pub const MANIFEST_FILE: &str = "kastle-manifest";
 /// The file in which a log stores the end of its compacted range.
 pub(crate) const COMPACTED_END_FILE: &str = "kastle-compacted-end";
 /// The file in which a log stores the offset after its last removed tombstone or marker.
@@ -222,6 +224,7 @@ pub(crate) fn is_log_file(name: &str) -> bool {
         transactions::CHECKSUMS_FILE,
         MOVED_AWAY,
         COMPACTED_END_FILE,
+        MANIFEST_FILE,
         TOMBSTONE_END_FILE,
         RESTORED_FILE,
         ARRIVALS_FILE,

@@ -308,6 +308,9 @@ impl Log {
             self.update_producer_state(index, header, marker)?;
             let segment = self.active_segment_mut();
             segment.created_at.get_or_insert(now);
+            if let Some(summary) = &mut segment.summary {
+                summary.push(header);
+            }
             segment.on_append(header, header.max_timestamp, interval);
         }
         (self.end_offset, self.assumed_epoch) = (last.next_offset(), None);
@@ -332,14 +335,14 @@ impl Log {
     fn load_active_start_time(&mut self, now: Timestamp) -> Result<(), LogError> {
         let index = self.segments.len() - 1;
         let segment = &self.segments[index];
-        if segment.created_at.is_some() || segment.size == 0 {
+        if segment.created_at.is_some() || segment.size == 0 || !segment.damage.is_empty() {
             return Ok(());
         }
         let mut cursor = BatchCursor::new(self.segment_file(index)?, 0, segment.size);
-        let first = cursor.peek_header().map_err(|error| self.scan_error(&self.segments[index], error))?;
-        let has_timestamp = first.max_timestamp > Timestamp::new(0);
-        self.active_segment_mut().created_at =
-            Some(if has_timestamp { first.max_timestamp.min(now) } else { now });
+        // A corrupt first batch must not prevent appends.
+        let first = cursor.peek_header().map_or(now, |it| it.max_timestamp);
+        let has_timestamp = first > Timestamp::new(0);
+        self.active_segment_mut().created_at = Some(if has_timestamp { first.min(now) } else { now });
         Ok(())
     }
 
@@ -383,7 +386,8 @@ impl Log {
             return last.last_offset().since(segment.base_offset) > i64::from(i32::MAX);
         }
         let age = segment.created_at.map_or(0, |created| now.get().saturating_sub(created.get()));
-        segment.size as usize + bytes > self.config.segment_bytes as usize
+        !segment.damage.is_empty()
+            || segment.size as usize + bytes > self.config.segment_bytes as usize
             || segment.index_bytes() + INDEX_HEADROOM_BYTES > self.config.index_bytes_max as usize
             || u128::try_from(age).unwrap_or(0)
                 > self.config.segment_age.saturating_sub(self.jitter()).as_millis()
@@ -444,10 +448,11 @@ impl Log {
         if replaces {
             self.segments.pop();
         }
-        self.segments
-            .last_mut()
-            .into_iter()
-            .for_each(|closed| closed.recent_writes = RecentWrites::default());
+        if let Some(closed) = self.segments.last_mut() {
+            closed.recent_writes = RecentWrites::default();
+            closed.summary = closed.summary.map(|it| it.closed_at(base));
+            self.manifest.is_dirty = true;
+        }
         self.segments.push(segment);
         // The log now includes any gap before the segment, even if the write that follows fails.
         self.end_offset = base;

@@ -103,6 +103,7 @@ impl Log {
     /// Returns the data for `range`, which must end at the end of a segment. The first batch may start before
     /// the range.
     pub fn segment_data(&mut self, range: Range<Offset>) -> Result<SegmentData, LogError> {
+        self.check_undamaged(range.clone())?;
         let located = self.locate(range.start, usize::MAX, range.end, true)?;
         let path = self.segments[self.segment_index(range.start)].path(&self.dir);
         let Some((index, batches)) = located.filter(|(_, batches)| batches.end_offset == range.end) else {
@@ -120,6 +121,7 @@ impl Log {
         let header = cursor.peek_header().map_err(|error| self.scan_error(&self.segments[index], error))?;
         let base = self.first_offset_of(index, &FileBatch { position: batches.position as u32, header })?;
         let aborted = self.aborted_between(range.start, range.end)?;
+        self.check_outcomes_known(range.clone())?;
         let first_epoch = self.epochs.epoch_for_offset(range.start).map(|epoch| (epoch, range.start));
         let later = self.leader_epochs().filter(|(_, start)| range.start < *start && *start < range.end);
         let epochs = first_epoch.into_iter().chain(later).collect();

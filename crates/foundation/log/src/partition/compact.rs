@@ -11,6 +11,9 @@
 //!
 //! If the log is truncated during a swap, the swap is abandoned. Otherwise a crash would restore the
 //! truncated records.
+//!
+//! A damaged log is compacted only above its damage. It keeps tombstones and markers, because the records that they delete
+//! or end may be below. The first pass after the repair starts at the first offset that was skipped.
 
 use std::io;
 use std::ops::Range;
@@ -21,6 +24,7 @@ use crate::cleaner::{
     CleanableRange, CleanedSegment, CleanerLimits, CleanerPass, CompactionConfig, LogView, SourceSegment,
 };
 use crate::error::LogError;
+use crate::manifest::LogManifest;
 use crate::partition::Log;
 use crate::segment::{BatchCursor, CLEANED_SUFFIX, SEGMENT_SUFFIXES, SWAP_SUFFIX, file_name};
 use crate::trash::{Disposal, remove};
@@ -42,10 +46,13 @@ impl Log {
         // retention).
         let first_dirty_checkpoint =
             first_dirty_checkpoint.filter(|offset| (self.start_offset..=self.end_offset).contains(offset));
+        let intact = self.first_above_damage();
+        let skipped = self.manifest.contents.dirty_from.filter(|_| intact == 0);
         let first_dirty = first_dirty_checkpoint
             .unwrap_or(self.start_offset)
             .min(self.lowest_truncation)
-            .max(self.segments[0].base_offset);
+            .min(skipped.unwrap_or(self.end_offset))
+            .max(self.segments[intact].base_offset);
         let (last, upper_offset) = (self.segments.len() - 1, stable.min(self.recovery_point));
         let mut bound =
             (0..last).find(|&index| self.segments[index + 1].base_offset > upper_offset).unwrap_or(last);
@@ -72,10 +79,18 @@ impl Log {
         Ok(CleanableRange {
             first_dirty,
             end,
-            clean_bytes: bytes(0..first.min(bound)),
+            clean_bytes: bytes(intact.min(bound)..first.min(bound)),
             dirty_bytes: bytes(dirty),
             is_overdue,
         })
+    }
+
+    /// Returns the index of the first segment above all damage, or that of the active one.
+    fn first_above_damage(&self) -> usize {
+        self.segments
+            .iter()
+            .rposition(|it| !it.damage.is_empty())
+            .map_or(0, |it| (it + 1).min(self.segments.len() - 1))
     }
 
     /// Whether any of these segments starts with a batch older than `oldest`.
@@ -105,9 +120,26 @@ impl Log {
     ) -> Result<CleanerPass, LogError> {
         self.prepare_write()?;
         let below = self.segments.partition_point(|segment| segment.base_offset < cleanable.end);
-        let sources = self.segments[..below.min(self.segments.len() - 1)].iter();
+        let (intact, mut rules, mut trash_end) = (self.first_above_damage(), *rules, self.trash_end());
+        if intact > 0 {
+            // Like the trash, the skipped segments may have the start of a transaction.
+            (rules.replicated_offset, trash_end) =
+                (Offset::ZERO, trash_end.max(self.segments[intact].base_offset));
+            if self.manifest.contents.dirty_from.is_none() {
+                let dirty_from = Some(self.start_offset);
+                self.write_manifest(
+                    LogManifest { dirty_from, ..self.manifest_below(self.recovery_point) },
+                    false,
+                )?;
+            }
+        }
+        let sources = self.segments[..below.min(self.segments.len() - 1)].iter().skip(intact);
         let segments = sources
-            .map(|segment| SourceSegment { base_offset: segment.base_offset, size: segment.size })
+            .map(|segment| SourceSegment {
+                base_offset: segment.base_offset,
+                size: segment.size,
+                digest: segment.summary.map(|it| it.digest),
+            })
             .collect();
         let aborted = self.aborted_between(self.segments[0].base_offset, cleanable.end)?;
         let clean = self.segments.iter().rfind(|segment| segment.base_offset < cleanable.first_dirty);
@@ -118,7 +150,7 @@ impl Log {
             dir: self.dir.clone(),
             options: self.config.clone(),
             segments,
-            trash_end: self.trash_end(),
+            trash_end,
             start_offset: self.start_offset,
             start_epoch: self.epoch_at(self.start_offset),
             first_dirty: cleanable.first_dirty,
@@ -129,7 +161,7 @@ impl Log {
             epoch_starts: self.epochs.starts().skip(1).collect(),
             aborted,
         };
-        Ok(CleanerPass::new(view, limits, *rules, now))
+        Ok(CleanerPass::new(view, limits, rules, now))
     }
 
     /// Returns the offset below which the records belong to trash entries.
@@ -149,6 +181,12 @@ impl Log {
         let is_unchanged = self.is_unchanged_since(pass);
         if is_unchanged {
             self.lowest_truncation = Offset::new(i64::MAX);
+        }
+        // An error poisons the log, which the next write reports.
+        let _ = self.store_manifest();
+        // This is stored later, so that it follows the cleaner checkpoint.
+        if is_unchanged && self.first_above_damage() == 0 {
+            self.manifest.is_dirty |= self.manifest.contents.dirty_from.take().is_some();
         }
         is_unchanged
     }
@@ -184,6 +222,10 @@ impl Log {
         let removed = self.removed(start, end, uncommitted);
         let cleared = self.trash.clear_compacted(&removed, &self.segments[range], disposal);
         let clearance = cleared.map_err(LogError::io("move segments to the trash from", &self.dir))?;
+        self.withdraw(|manifest| {
+            manifest.remove(&(base..end));
+            manifest.compacted_end = manifest.compacted_end.max(end);
+        })?;
         self.swapping = Some((base, clearance));
         self.poison_on_error(|log| log.rename_all(base, CLEANED_SUFFIX, SWAP_SUFFIX), "swap a segment of")?;
         Ok(true)
@@ -215,7 +257,12 @@ impl Log {
         }
         let base = cleaned.segment.base_offset;
         self.poison_on_error(|log| log.rename_all(base, SWAP_SUFFIX, ""), "swap a segment of")?;
-        self.segments.splice(range, [cleaned.segment]);
+        let mut segment = cleaned.segment;
+        segment.summary = segment.summary.map(|it| it.closed_at(self.segments[range.end].base_offset));
+        self.segments.splice(range, [segment]);
+        // The new generation changes the revision. Until it is stored, only the checkpointed prefix is ignored.
+        (self.manifest.contents.generation, self.manifest.is_dirty) =
+            (self.manifest.contents.generation.wrapping_add(1), true);
         let is_merged = |base: Offset| cleaned.sources[1..].iter().any(|source| source.base_offset == base);
         self.remove_snapshots(|snapshot, _| is_merged(snapshot))?;
         self.check_segments();
@@ -225,6 +272,7 @@ impl Log {
     /// Removes the `.swap` files of a pending swap, so that recovery cannot complete it after a truncation.
     pub(super) fn abandon_swap(&mut self) -> Result<(), LogError> {
         let Some((base, _)) = self.swapping.take() else { return Ok(()) };
+        (self.dir_unsynced, self.manifest.is_dirty) = (true, true);
         self.poison_on_error(
             |log| {
                 SEGMENT_SUFFIXES.into_iter().try_for_each(|suffix| {

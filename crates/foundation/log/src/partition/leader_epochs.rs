@@ -14,7 +14,7 @@ use crate::checkpoint::LOG_START;
 use crate::epochs::{self, EpochCheckpointError, LeaderEpochCache};
 use crate::error::LogError;
 use crate::partition::Log;
-use crate::segment::{BatchCursor, ScanError};
+use crate::segment::ScanError;
 
 const MISMATCH: &str = "the checkpoint does not match the batches";
 
@@ -238,6 +238,10 @@ impl Log {
     pub(super) fn rebuild_epochs(&mut self, reason: Option<&str>) -> Result<(), LogError> {
         self.epochs_verified = true;
         let Some(mut epochs) = self.scan_epochs()? else { return Ok(()) };
+        // Only the cache has the epochs that start in damage.
+        epochs.merge(
+            self.epochs.iter().filter(|(_, start)| self.damage_in(*start..start.next()).next().is_some()),
+        );
         epochs.truncate_from_start(self.start_offset);
         if let Some(newest) =
             self.epochs.latest().filter(|_| self.epochs.starts().last() == Some(self.end_offset))
@@ -260,7 +264,7 @@ impl Log {
         for (index, segment) in self.segments.iter().enumerate() {
             // If the next segment starts with the same epoch, the first batch is enough.
             let is_single_epoch = first_epochs.get(index + 1) == Some(&first_epochs[index]);
-            let mut cursor = BatchCursor::new(self.segment_file(index)?, 0, segment.size);
+            let mut cursor = segment.cursor(self.segment_file(index)?, 0);
             loop {
                 let header = match cursor.next() {
                     Ok(Some(file_batch)) => file_batch.header,
@@ -282,7 +286,7 @@ impl Log {
     /// Returns the epoch of the first batch of segment `index`.
     fn first_epoch(&self, index: usize) -> Result<Option<LeaderEpoch>, LogError> {
         let segment = &self.segments[index];
-        match BatchCursor::new(self.segment_file(index)?, 0, segment.size).next() {
+        match segment.cursor(self.segment_file(index)?, 0).next() {
             Ok(file_batch) => Ok(file_batch.map(|file_batch| file_batch.header.leader_epoch)),
             Err(ScanError::Batch { .. }) => Ok(None),
             Err(error) => Err(self.scan_error(segment, error)),

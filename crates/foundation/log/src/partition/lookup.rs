@@ -23,8 +23,8 @@ impl Log {
         self.load_indexes(index)?;
         let file = self.segment_file(index)?;
         let segment = &self.segments[index];
-        let Some(entry) = floor(segment) else { return Ok(BatchCursor::new(file, 0, segment.size)) };
-        let mut cursor = BatchCursor::new(file.clone(), entry.position, segment.size);
+        let Some(entry) = floor(segment) else { return Ok(segment.cursor(file, 0)) };
+        let mut cursor = segment.cursor(file.clone(), entry.position);
         let expected = segment.base_offset.plus(i64::from(entry.offset));
         match cursor.peek_header() {
             Ok(header) if header.last_offset() == expected => return Ok(cursor),
@@ -33,7 +33,7 @@ impl Log {
         }
         let segment = &self.segments[index];
         let position = floor(segment).map_or(0, |entry| entry.position);
-        Ok(BatchCursor::new(file, position, segment.size))
+        Ok(segment.cursor(file, position))
     }
 
     /// Loads the indexes of segment `index`, and rebuilds them if the last time index entry does not match
@@ -100,19 +100,20 @@ impl Log {
         }
     }
 
-    /// Rebuilds both indexes of a segment from its batches, up to the first corrupt one.
+    /// Rebuilds both indexes of a segment from its batches, up to the first corrupt one that is not known as damage.
     pub(super) fn rebuild_indexes(&mut self, index: usize) -> Result<(), LogError> {
         let file = self.segment_file(index)?;
         let interval = self.config.index_interval_bytes;
         let segment = &mut self.segments[index];
         let size = segment.size;
         let created_at = segment.created_at;
+        let mut cursor = segment.cursor(file, 0);
         segment.clear_indexes();
-        let mut cursor = BatchCursor::new(file, 0, size);
         let error = loop {
             match cursor.next() {
                 Ok(Some(file_batch)) => {
-                    segment.on_append(&file_batch.header, file_batch.header.max_timestamp, interval)
+                    segment.size = file_batch.position;
+                    segment.on_append(&file_batch.header, file_batch.header.max_timestamp, interval);
                 }
                 Ok(None) | Err(ScanError::Batch { .. }) => break None,
                 Err(error) => break Some(error),

@@ -9,7 +9,11 @@
 //! compaction, it may be due to compaction or to a power loss: a follower fetches again from there, and a
 //! leader keeps what it has. Anywhere else records were lost, and the log is truncated at the gap.
 //!
+//! A bad batch that is known to have been complete is [damage](crate::integrity), and truncates nothing.
+//!
 //! Removed records go to the [trash](crate::trash). A torn write goes there only during a migration.
+
+mod compare;
 
 use std::io;
 use std::ops::Range;
@@ -25,10 +29,12 @@ use crate::epochs::{EpochCheckpointError, LeaderEpochCache};
 use crate::partition::read::FileSlice;
 use crate::partition::{Log, LogConfig, LogError, temp_files};
 use crate::partition_metadata;
+use crate::prefixes::SyncedPrefix;
 use crate::producers::{PendingVerifications, ProducerStateManager};
 use crate::segment::{
     BatchCursor, FileBatch, LOG_SUFFIX, LogSegment, SNAPSHOT_SUFFIX, file_name, parse_name,
 };
+use crate::summary::SummaryCheck;
 use crate::transactions::{self, TransactionIndex};
 use crate::trash::LogTrash;
 use crate::trash::remove::{self, Clearance};
@@ -48,9 +54,11 @@ pub struct RecoveryParams {
     pub first_dirty: Offset,
     /// From `replication-offset-checkpoint`. A write below it was complete.
     pub high_watermark: Offset,
+    /// From the [checkpoint](crate::prefixes) of the active segments.
+    pub synced_prefix: Option<SyncedPrefix>,
 }
 
-/// Describes a truncation during recovery.
+/// Describes a truncation during recovery, or the loss of an unknown number of records at the end of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryReport {
     /// The truncated file.
@@ -131,17 +139,13 @@ impl Log {
         let topic_id = partition_metadata::read(disk.as_ref(), &dir, &entries)?;
         let mut log = Self::empty(disk, dir, config, topic_id);
         log.trash = trash;
+        let entries = log.load_manifest(entries, &params)?;
         log.load_arrivals(&entries);
         log.load_tombstone_end(&entries)?;
         params.first_dirty = params.first_dirty.max(log.read_compacted_end(&entries)?);
         let epochs_error = log.load_epochs()?;
         let mut first_epoch_start = log.epochs.starts().next();
-        let mut segments = Vec::new();
-        for entry in entries.iter().filter(|entry| !entry.is_dir) {
-            if let Some(base) = parse_name(&entry.name, LOG_SUFFIX) {
-                segments.push(log.load_segment(base)?);
-            }
-        }
+        let segments = log.load_segments(&entries, params.start_offset)?;
         if segments.is_empty() {
             log.start_at(params.start_offset);
             // The lost first segment may have had the last records of a trash entry.
@@ -152,12 +156,13 @@ impl Log {
             log.epochs.truncate_from_start(log.start_offset);
             return Ok((log, None));
         }
-        segments.sort_by_key(|segment: &LogSegment| segment.base_offset);
         log.segments = segments;
+        let missing_tail = log.compare_segments(&params)?;
         if entries.iter().any(|entry| entry.name == transactions::CHECKSUMS_FILE) {
             log.load_txn_index_checksums()?;
         }
         let (report, rescanned) = log.recover(params)?;
+        let report = missing_tail.or_else(|| log.report_damaged_tail(&params)).or(report);
         log.start_offset = params.start_offset.clamp(log.segments[0].base_offset, log.end_offset);
         if matches!(epochs_error, Some(EpochCheckpointError::Missing))
             && params.recovery_point == Offset::ZERO
@@ -170,8 +175,9 @@ impl Log {
         log.verify_start_offset(first_epoch_start.filter(|_| is_trusted), params.start_offset);
         log.remove_stale_snapshots(&entries)?;
         if !is_planted!(ProducersForgotten) {
-            log.reload_producers(rescanned)?;
+            log.scan_around_damage(|log| log.reload_producers(rescanned))?;
         }
+        log.finish_comparison(params.first_dirty)?;
         // Close the files, because a node may have more logs than file descriptors. They are reopened on use.
         log.release();
         log.check_segments();
@@ -217,6 +223,7 @@ impl Log {
             arrivals: Default::default(),
             tombstone_end: Offset::ZERO,
             repairs: Vec::new(),
+            manifest: Box::default(),
         }
     }
 
@@ -260,7 +267,7 @@ impl Log {
                     Some(self.truncate_at_corruption(index - 1, SegmentCorruption::new(position, reason))?);
                 break;
             }
-            if let Some(mut corruption) = self.scan(index, 0, Some(params.recovery_point))? {
+            if let Some(mut corruption) = self.recover_segment(index, &params)? {
                 if self.is_lost_truncation(index, &corruption)? {
                     self.truncate_overlap(index, &corruption)?;
                     continue;
@@ -295,19 +302,6 @@ impl Log {
         Some(format!("the next segment starts at offset {base}, but this one ends at {}", self.end_offset))
     }
 
-    /// Finds the log end offset by scanning the last segment from its last index entry. Returns whether the
-    /// scanned part is valid.
-    fn scan_tail(&mut self, last: usize) -> Result<bool, LogError> {
-        let position = self.cursor_from(last, LogSegment::last_offset_entry)?.position();
-        let size = self.segments[last].size;
-        if self.scan(last, position, None)?.is_none() {
-            return Ok(true);
-        }
-        self.segments[last].size = size;
-        self.end_offset = Offset::ZERO;
-        Ok(false)
-    }
-
     /// Scans segment `index` from `position`, which is 0 or the position of its last index entry, and
     /// rebuilds indexes and epochs. Verifies the CRC of batches that end after `unsynced_from`. Returns the
     /// first invalid position, if any.
@@ -316,29 +310,43 @@ impl Log {
         index: usize,
         position: u32,
         unsynced_from: Option<Offset>,
+        check: &mut SummaryCheck,
     ) -> Result<Option<SegmentCorruption>, LogError> {
+        let size = self.segments[index].size;
+        let corruption = self.scan_batches(index, position, unsynced_from, check)?;
         let segment = &mut self.segments[index];
-        let size = segment.size;
-        if size == 0 {
-            self.end_offset = self.end_offset.max(segment.base_offset);
+        segment.size = corruption.as_ref().map_or(size, |it| it.position);
+        let passed = segment.damage.iter().filter(|it| it.span.end <= segment.size);
+        self.end_offset = passed.map(|it| it.offsets.end).fold(self.end_offset, Offset::max);
+        Ok(corruption)
+    }
+
+    fn scan_batches(
+        &mut self,
+        index: usize,
+        position: u32,
+        unsynced_from: Option<Offset>,
+        check: &mut SummaryCheck,
+    ) -> Result<Option<SegmentCorruption>, LogError> {
+        let base = self.segments[index].base_offset;
+        if self.segments[index].size == 0 {
+            self.end_offset = self.end_offset.max(base);
             return Ok(None);
         }
+        let (file, segment) = (self.segment_file(index)?, &mut self.segments[index]);
+        let mut cursor = segment.cursor(file.clone(), position);
         if position == 0 {
             segment.clear_indexes()
         } else {
             segment.rewind(position)
         }
-        let base = segment.base_offset;
-        let file = self.segment_file(index)?;
-        let mut cursor = BatchCursor::new(file.clone(), position, size);
         let mut end = if position == 0 { base } else { self.end_offset.max(base) };
         loop {
             let file_batch = match cursor.next() {
                 Ok(Some(file_batch)) => file_batch,
                 Ok(None) => break,
-                Err(crate::segment::ScanError::Io(source)) => {
-                    let path = self.segments[index].path(&self.dir);
-                    return Err(LogError::Io { action: "read", path, source });
+                Err(error @ crate::segment::ScanError::Io(_)) => {
+                    return Err(self.scan_error(&self.segments[index], error));
                 }
                 Err(crate::segment::ScanError::Batch { position, error }) => {
                     let is_torn = matches!(error, BatchError::Partial { .. });
@@ -365,25 +373,32 @@ impl Log {
                     ..SegmentCorruption::new(file_batch.position, reason)
                 }));
             }
-            // Formats 0 and 1 keep no trace of the records that compaction removed from the end of a segment.
-            let header = &file_batch.header;
-            let may_be_compacted = header.count <= header.last_offset_delta || header.is_legacy();
-            self.segments[index].has_gaps |= may_be_compacted || header.base_offset > end;
-            let interval = self.config.index_interval_bytes;
-            // Compaction may have removed the first batch of an epoch, so keep the cached entry if it is
-            // consistent with this batch.
-            if [header.base_offset, header.last_offset()]
-                .iter()
-                .any(|&offset| self.epochs.epoch_for_offset(offset) != Some(header.leader_epoch))
-            {
-                self.epochs.on_append(header);
-            }
-            self.segments[index].on_append(&file_batch.header, file_batch.header.max_timestamp, interval);
+            self.index_recovered_batch(index, &file_batch, end);
+            check.push(&file_batch.header);
             end = file_batch.header.next_offset();
             self.end_offset = end;
         }
         self.end_offset = end.max(self.end_offset);
         Ok(None)
+    }
+
+    /// Adds a batch that follows offset `end` to the indexes of segment `index`, and to the epochs.
+    fn index_recovered_batch(&mut self, index: usize, file_batch: &FileBatch, end: Offset) {
+        self.segments[index].size = file_batch.position;
+        // Formats 0 and 1 keep no trace of the records that compaction removed from the end of a segment.
+        let header = &file_batch.header;
+        let may_be_compacted = header.count <= header.last_offset_delta || header.is_legacy();
+        self.segments[index].has_gaps |= may_be_compacted || header.base_offset > end;
+        let interval = self.config.index_interval_bytes;
+        // Compaction may have removed the first batch of an epoch, so keep the cached entry if it is
+        // consistent with this batch.
+        if [header.base_offset, header.last_offset()]
+            .iter()
+            .any(|&offset| self.epochs.epoch_for_offset(offset) != Some(header.leader_epoch))
+        {
+            self.epochs.on_append(header);
+        }
+        self.segments[index].on_append(&file_batch.header, file_batch.header.max_timestamp, interval);
     }
 
     /// Validates a batch found by recovery. Returns the reason if it is invalid.
@@ -477,6 +492,9 @@ impl Log {
         index: usize,
         corruption: SegmentCorruption,
     ) -> Result<RecoveryReport, LogError> {
+        let end = self.end_offset.max(self.segments[index].base_offset);
+        self.withdraw_tail(index, end, None)?;
+        super::listing::truncate_damage(&mut self.segments[index].damage, end);
         // Intact batches may follow the corruption, and this may be their only copy.
         let clearance = self.clear_corruption(index..self.segments.len(), &corruption, corruption.is_torn)?;
         let SegmentCorruption { position, reason, is_torn, overlap_epoch: _ } = corruption;
@@ -522,12 +540,15 @@ impl Log {
 
     /// Writes a snapshot of the current producer state, named after `offset`, the offset of the next batch.
     pub(super) fn write_producer_snapshot(&mut self, offset: Offset) -> Result<(), LogError> {
+        self.write_snapshot(offset, &self.producers.encode())
+    }
+
+    pub(super) fn write_snapshot(&mut self, offset: Offset, bytes: &[u8]) -> Result<(), LogError> {
         let path = self.dir.join(file_name(offset, SNAPSHOT_SUFFIX));
-        let bytes = self.producers.encode();
         self.poison_unless_temporary(
             |log| {
                 let file = log.disk.open(&path, OpenMode::ReadWrite)?;
-                let written = file.truncate(0).and_then(|()| file.write_at(&bytes, 0));
+                let written = file.truncate(0).and_then(|()| file.write_at(bytes, 0));
                 // A partial snapshot is useless.
                 written.inspect_err(|_| drop(log.disk.remove_file(&path)))
             },

@@ -4,10 +4,14 @@
 //! readers. Such a lookup is first run on a blocking thread against a read-only copy of the segment list. The
 //! real lookup then finds its data in memory, and the log takes over the indexes that the copy loaded.
 
+use std::ops::Range;
+
 use model::{Offset, Timestamp};
 
+use crate::error::LogError;
 use crate::partition::Log;
 use crate::segment::CURSOR_BUFFER_BYTES;
+use crate::summary::Digest;
 
 /// A read-only copy of a log's segment list, used for prefetching.
 pub struct LogPrefetcher(Log);
@@ -36,7 +40,8 @@ impl Log {
     /// Takes over the indexes that `prefetcher` loaded, for the segments that are unchanged.
     pub fn take_indexes(&mut self, prefetcher: LogPrefetcher) {
         let LogPrefetcher(copy) = prefetcher;
-        if copy.truncations != self.truncations {
+        // The log must record that an index was rebuilt across damage, so it does that itself.
+        if copy.truncations != self.truncations || copy.manifest.is_dirty {
             return;
         }
         for loaded in copy.segments {
@@ -51,6 +56,11 @@ impl Log {
 }
 
 impl LogPrefetcher {
+    /// See [`Log::digest`].
+    pub fn digest(&mut self, offsets: Range<Offset>) -> Result<Digest, LogError> {
+        self.0.digest(offsets)
+    }
+
     /// Loads up to `bytes_max` from offset `from` into the page cache. Errors are ignored here and surface at
     /// the actual read.
     pub fn prefetch(&mut self, from: Offset, bytes_max: usize, read_committed: bool) {

@@ -70,7 +70,7 @@ impl Log {
     /// end at or below `upper`.
     ///
     /// With `at_least_one`, the first batch is returned even if it exceeds `max_bytes`. Returns `None` if
-    /// there is nothing to read.
+    /// there is nothing to read. A read stops before damage, and fails at it.
     pub fn read(
         &mut self,
         from: Offset,
@@ -89,13 +89,7 @@ impl Log {
         upper: Offset,
         at_least_one: bool,
     ) -> Result<Option<(usize, FileSlice)>, LogError> {
-        if from < self.start_offset || from > self.end_offset {
-            return Err(LogError::OutOfRange {
-                requested: from,
-                start: self.start_offset,
-                end: self.end_offset,
-            });
-        }
+        self.check_in_range(from)?;
         if max_bytes == 0 && !at_least_one {
             return Ok(None);
         }
@@ -105,13 +99,18 @@ impl Log {
             return Ok(Some((index, slice)));
         }
         while from < upper && index < self.segments.len() && self.segments[index].base_offset < upper {
-            let (first, file) = match self.find_batch(index, from)? {
-                (Some(first), file) => (first, file),
-                // Compaction may have removed the rest of the segment.
-                (None, _) => {
-                    index += 1;
-                    continue;
-                }
+            let (first, file) = self.find_batch(index, from)?;
+            let damage = self.segments[index].damage.iter().find(|it| it.overlaps(&(from..upper)));
+            if let Some(damage) =
+                damage.filter(|it| first.is_none_or(|first| first.position >= it.span.start))
+            {
+                return Err(self.damage_error(damage));
+            }
+            let (upper, precedes_damage) = damage.map_or((upper, false), |it| (it.offsets.start, true));
+            // Compaction may have removed the rest of the segment.
+            let Some(first) = first else {
+                index += 1;
+                continue;
             };
             if first.header.next_offset() > self.end_offset {
                 // The CRC does not cover the base offset. Without this check, the log would appear to end
@@ -134,11 +133,21 @@ impl Log {
             let end = self.verify_offset_order(index, &first, read_end.end)?;
             let len = (end - first.position) as usize;
             let end_offset = if end < read_end.end { only_first.end_offset } else { read_end.end_offset };
-            let (position, has_more) = (u64::from(first.position), read_end.has_more);
+            let (position, has_more) = (u64::from(first.position), read_end.has_more || precedes_damage);
             let slice = FileSlice { file, position, len, has_more, end_offset };
             return Ok((len > 0).then_some((index, slice)));
         }
         Ok(None)
+    }
+
+    #[inline]
+    pub(super) fn check_in_range(&self, requested: Offset) -> Result<(), LogError> {
+        let (start, end) = (self.start_offset, self.end_offset);
+        if (start..=end).contains(&requested) {
+            Ok(())
+        } else {
+            Err(LogError::OutOfRange { requested, start, end })
+        }
     }
 
     /// Fast path for a read of whole recent writes to the active segment, if that is segment `index`. Most reads
@@ -170,6 +179,25 @@ impl Log {
 
     /// Returns the first record with a timestamp at or after `timestamp`.
     pub fn find_timestamp(&mut self, timestamp: Timestamp) -> Result<Option<TimestampAndOffset>, LogError> {
+        let found = self.find_readable_timestamp(timestamp)?;
+        self.check_no_damage_since(timestamp, found.map_or(self.end_offset, |it| it.offset))?;
+        Ok(found)
+    }
+
+    /// Fails if a damaged record below `end` may have a timestamp at or after `timestamp`.
+    fn check_no_damage_since(&self, timestamp: Timestamp, end: Offset) -> Result<(), LogError> {
+        let reaches = |base| {
+            self.segments[self.segment_index(base)].summary.is_none_or(|it| it.max_timestamp >= timestamp)
+        };
+        self.damage_in(self.start_offset..end)
+            .find(|it| reaches(it.segment))
+            .map_or(Ok(()), |it| Err(self.damage_error(it)))
+    }
+
+    fn find_readable_timestamp(
+        &mut self,
+        timestamp: Timestamp,
+    ) -> Result<Option<TimestampAndOffset>, LogError> {
         for index in 0..self.segments.len() {
             self.load_indexes(index)?;
             let segment = &self.segments[index];
@@ -205,6 +233,10 @@ impl Log {
             .filter_map(|segment| segment.max_timestamp)
             .map(|entry| entry.timestamp)
             .max();
+        self.check_no_damage_since(
+            Timestamp::new(newest.map_or(0, |it| it.get().saturating_add(1))),
+            self.end_offset,
+        )?;
         match newest {
             Some(newest) => self.find_timestamp(newest),
             None => Ok(None),
@@ -264,13 +296,23 @@ impl Log {
         })?;
         let segment = &self.segments[index];
         if cursor.position() < first.position {
-            cursor = BatchCursor::new(self.segment_file(index)?, first.position, segment.size);
+            cursor = segment.cursor(self.segment_file(index)?, first.position);
         }
+        // The batch after damage does not bound the offsets before it.
+        let segment_end = segment
+            .damage
+            .iter()
+            .find(|it| it.span.start > first.position)
+            .map_or(segment_end, |it| it.offsets.start);
         let mut end = cursor.position();
         while let Some(file_batch) = cursor.next().map_err(|error| self.scan_error(segment, error))? {
             let is_readable = file_batch.header.next_offset() <= upper;
             if file_batch.end() > limit || !is_readable {
-                return Ok(ReadEnd { end, end_offset: file_batch.header.base_offset, has_more: is_readable });
+                return Ok(ReadEnd {
+                    end,
+                    end_offset: file_batch.header.base_offset.min(segment_end),
+                    has_more: is_readable,
+                });
             }
             end = file_batch.end();
         }
@@ -284,7 +326,7 @@ impl Log {
         let segment = &self.segments[index];
         let Some(from) = segment.first_unverified_position(first.position, end) else { return Ok(end) };
         let segment_end = self.segments.get(index + 1).map_or(self.end_offset, |next| next.base_offset);
-        let mut cursor = BatchCursor::new(self.segment_file(index)?, from, segment.size);
+        let mut cursor = segment.cursor(self.segment_file(index)?, from);
         let mut last: Option<FileBatch> = None;
         while last.is_none_or(|last| last.position < end) {
             let next = match cursor.next() {

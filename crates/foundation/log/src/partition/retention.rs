@@ -33,6 +33,7 @@ impl Log {
             recorded.map_err(LogError::io("create a trash entry for", &self.dir))?;
         }
         self.start_offset = start;
+        self.manifest.contents.start = disposal.reason().map(|it| (start, it.cause));
         self.record_outcomes();
         self.epochs.truncate_from_start(start);
         self.delete_leading_segments()
@@ -43,6 +44,7 @@ impl Log {
     pub(super) fn is_leading_gap(&mut self, end: Offset) -> bool {
         self.start_offset == Offset::ZERO
             && end > Offset::ZERO
+            && self.check_undamaged(Offset::ZERO..end).is_ok()
             && matches!(self.batch_at(Offset::ZERO), Ok(Some(it)) if it.base_offset == end && !it.is_legacy_wrapper())
     }
 
@@ -130,6 +132,10 @@ impl Log {
             self.dir.display()
         );
         let clearance = self.clear_first(count)?;
+        let removed = self.segments[0].base_offset..self.segments[count].base_offset;
+        if count > 0 && removed.start < self.manifest.listed_end {
+            self.withdraw(|manifest| manifest.remove(&removed))?;
+        }
         for _ in 0..count {
             let segment = self.segments.remove(0);
             self.dir_unsynced = true;
@@ -186,14 +192,27 @@ impl Log {
     /// modification time, as Kafka does. The segment's indexes must be loaded.
     pub(super) fn largest_timestamp(&self, index: usize) -> Result<Timestamp, LogError> {
         let segment = &self.segments[index];
-        match segment.max_timestamp {
-            Some(newest) if newest.timestamp >= Timestamp::new(0) => Ok(newest.timestamp),
-            _ => {
-                let path = segment.path(&self.dir);
-                let modified = self.disk.modified(&path).map_err(LogError::io("stat", &path))?;
-                // The machine's clock may have been behind.
-                Ok(self.arrivals.before(self.segment_end(index)).map_or(modified, |it| it.max(modified)))
+        let newest =
+            segment.summary.map(|it| it.max_timestamp).or(segment.max_timestamp.map(|it| it.timestamp));
+        let is_known = segment.summary.is_some() || segment.damage.is_empty();
+        if let Some(newest) = newest.filter(|it| is_known && it.get() >= 0) {
+            return Ok(newest);
+        }
+        // The machine's clock may have been behind.
+        let arrived = self.arrivals.before(self.segment_end(index));
+        let listed = self.expected_summary(index).map(|it| it.max_timestamp);
+        Ok([newest, listed, arrived].into_iter().flatten().fold(self.last_modified(index)?, Timestamp::max))
+    }
+
+    /// Returns the modification time of a segment. A missing one is not newer than the next file.
+    fn last_modified(&self, index: usize) -> Result<Timestamp, LogError> {
+        for segment in &self.segments[index..] {
+            let path = segment.path(&self.dir);
+            match self.disk.modified(&path) {
+                Err(_) if !self.segments[index].damage.is_empty() => {}
+                modified => return modified.map_err(LogError::io("stat", &path)),
             }
         }
+        Ok(Timestamp::new(i64::MAX))
     }
 }

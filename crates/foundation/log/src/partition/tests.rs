@@ -18,6 +18,7 @@ mod coalesce;
 mod corruption;
 mod descriptors;
 mod disk_full;
+pub(super) mod integrity;
 mod mirror;
 mod no_timestamp;
 mod offsets;

@@ -4,6 +4,7 @@
 //! batches. An invalid index is rebuilt from the batches and the producer state at the start of the segment.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use disk::{read_file, write_atomically};
 use model::{Offset, Timestamp};
@@ -92,11 +93,27 @@ impl Log {
             .map(|entry| segment.base_offset.plus(i64::from(entry.offset)));
         let end = end.map_or(segment_end, |offset| offset.min(segment_end));
         let aborted = self.aborted_between(from, end.min(upper))?;
+        if let Some((unstable, error)) = self.first_unknown_outcome(from..end.min(upper)) {
+            return self.read_committed(from, max_bytes, unstable.max(from), true)?.map(Some).ok_or(error);
+        }
         Ok(Some((slice, aborted)))
+    }
+
+    /// Fails if the marker of a transaction in the range may be known only to damaged batches.
+    pub(super) fn check_outcomes_known(&self, offsets: Range<Offset>) -> Result<(), LogError> {
+        self.first_unknown_outcome(offsets).map_or(Ok(()), |(_, error)| Err(error))
+    }
+
+    fn first_unknown_outcome(&self, offsets: Range<Offset>) -> Option<(Offset, LogError)> {
+        self.damage_in(offsets.start..self.end_offset).find_map(|damage| {
+            let unstable = damage.unstable_from.filter(|it| *it < offsets.end.min(damage.offsets.start))?;
+            Some((unstable, self.damage_error(damage)))
+        })
     }
 
     /// Returns the aborted transactions that overlap `from..upper`, ordered by their markers.
     pub fn aborted_between(&mut self, from: Offset, upper: Offset) -> Result<Vec<AbortedTxn>, LogError> {
+        self.finish_replacement()?;
         let mut collected = Vec::new();
         for index in self.segment_index(from)..self.segments.len() {
             self.load_txn_index(index)?;
@@ -179,6 +196,10 @@ impl Log {
     ) -> Result<bool, LogError> {
         if offset >= self.end_offset {
             return Ok(false);
+        }
+        // The index is the only remaining record of a damaged batch.
+        if self.damage_in(offset..offset.next()).next().is_some() {
+            return Ok(true);
         }
         let index = self.segment_index(offset);
         match self.find_batch(index, offset)?.0 {
@@ -269,7 +290,10 @@ impl Log {
 
     /// Removes the transactions from the first `snapshot` whose markers compaction has removed since: the log was
     /// compacted, has no batch of their producers, and does not have them open.
-    fn forget_compacted_transactions(&mut self, snapshot: &mut ProducerStateManager) -> Result<(), LogError> {
+    pub(super) fn forget_compacted_transactions(
+        &mut self,
+        snapshot: &mut ProducerStateManager,
+    ) -> Result<(), LogError> {
         let open = |state: &ProducerStateManager| -> BTreeSet<_> {
             state.states().filter(|it| it.transaction_start.is_some()).map(|it| it.id).collect()
         };
@@ -333,7 +357,10 @@ impl Log {
     }
 
     /// Loads the newest valid producer snapshot at or below `offset`, and returns it with its offset.
-    fn producers_at(&mut self, offset: Offset) -> Result<(ProducerStateManager, Offset), LogError> {
+    pub(super) fn producers_at(
+        &mut self,
+        offset: Offset,
+    ) -> Result<(ProducerStateManager, Offset), LogError> {
         let first_base = self.segments[0].base_offset;
         let usable = |snapshot: &Offset| (first_base..=offset).contains(snapshot);
         for snapshot in self.snapshots()?.into_iter().rev().filter(usable) {
@@ -410,7 +437,7 @@ impl Log {
 
     /// Applies the batches from `from` to the end of segment `last` to `producers`. Calls `on_abort` with
     /// each aborted transaction and the index of its marker's segment.
-    fn replay(
+    pub(super) fn replay(
         &mut self,
         producers: &mut ProducerStateManager,
         from: Offset,
@@ -421,6 +448,7 @@ impl Log {
             if self.segments[index].size == 0 || from >= self.end_offset {
                 continue;
             }
+            let mut damage = self.segments[index].damage.partition_point(|it| it.offsets.end <= from);
             let mut cursor = self.cursor_from(index, |segment| segment.floor_by_offset(from))?;
             while let Some(file_batch) =
                 cursor.next().map_err(|error| self.scan_error(&self.segments[index], error))?
@@ -428,18 +456,45 @@ impl Log {
                 if file_batch.header.base_offset < from {
                     continue;
                 }
+                self.replay_damage(producers, (index, &mut damage), file_batch.position)?;
                 let marker = self.read_marker(index, &file_batch)?;
                 let completed: Option<CompletedTxn> = producers.apply(&file_batch.header, marker);
                 if let Some(aborted) = completed.as_ref().and_then(AbortedTxn::from_completed) {
                     on_abort(index, aborted);
                 }
             }
+            self.replay_damage(producers, (index, &mut damage), u32::MAX)?;
+        }
+        Ok(())
+    }
+
+    /// Records that a replay has skipped the damage of segment `index`, from number `next` up to `position`. The manifest
+    /// must have that before an index or a snapshot from the replay is stored.
+    fn replay_damage(
+        &mut self,
+        producers: &ProducerStateManager,
+        (index, next): (usize, &mut usize),
+        position: u32,
+    ) -> Result<(), LogError> {
+        while let Some(damage) =
+            self.segments[index].damage.get_mut(*next).filter(|it| it.span.start <= position)
+        {
+            *next += 1;
+            let unstable = producers.first_open_transaction().unwrap_or(damage.offsets.start);
+            if damage.unstable_from.replace(unstable) != Some(unstable) {
+                self.manifest.is_dirty = true;
+                self.store_manifest()?;
+            }
         }
         Ok(())
     }
 
     /// Returns the marker in a batch of segment `index`, if it has one.
-    fn read_marker(&self, index: usize, file_batch: &FileBatch) -> Result<Option<EndMarker>, LogError> {
+    pub(super) fn read_marker(
+        &self,
+        index: usize,
+        file_batch: &FileBatch,
+    ) -> Result<Option<EndMarker>, LogError> {
         // One flipped bit makes a marker look like a small transactional batch, which would merge its
         // transaction with the next. So verify the CRC of small transactional batches too.
         let may_be_marker =

@@ -11,7 +11,9 @@ use model::{LeaderEpoch, Offset, is_planted};
 use removal::{Disposal, Proposal, Truncation};
 
 use crate::error::LogError;
+use crate::manifest::LogManifest;
 use crate::partition::Log;
+use crate::partition::listing::truncate_damage;
 use crate::segment::LogSegment;
 use crate::trash::remove::{self, Clearance};
 
@@ -130,6 +132,8 @@ impl Log {
         assert!(new_end <= end, "{dir}: a truncation leaves offsets above its target");
         assert!(segment.base_offset <= new_end, "{dir}: a truncation ends below its segment");
         assert!(position <= segment.size, "{dir}: a truncation extends a segment");
+        let summary = self.summary_below(index, position);
+        self.withdraw_tail(index, new_end, summary)?;
         let clearance = self.clear_end(index..self.segments.len(), Some(position), new_end, disposal)?;
         let old_recovery_point = self.recovery_point;
         self.recovery_point = old_recovery_point.min(self.segments[index].base_offset);
@@ -148,6 +152,13 @@ impl Log {
         segment.truncate_indexes(position);
         segment.txn_index.truncate(new_end);
         segment.size = position;
+        if position == 0 && !segment.damage.is_empty() {
+            // The open file may no longer have a name.
+            segment.close_file();
+        }
+        truncate_damage(&mut segment.damage, new_end);
+        segment.summary = summary.filter(|_| segment.damage.last().is_none_or(|it| it.span.end < position));
+        self.dir_unsynced |= position == 0;
         (self.start_offset, self.end_offset, self.recovery_point) =
             (self.start_offset.min(new_end), new_end, old_recovery_point.min(new_end));
         self.epochs.truncate_from_end(new_end);
@@ -201,7 +212,7 @@ impl Log {
         self.rescan_max_timestamp(self.segments.len() - 1)?;
         self.persist_epochs_unless_full()?;
         self.remove_snapshots(|snapshot, log_end| snapshot > log_end)?;
-        self.reload_producers(self.end_offset)
+        self.scan_around_damage(|log| log.reload_producers(log.end_offset))
     }
 
     /// Truncates to [`Log::verified_end_offset`], so that a follower fetches the possibly missing records
@@ -238,6 +249,11 @@ impl Log {
         let mut clearance = self.detach_entries()?;
         if self.start_offset < self.end_offset {
             clearance = self.clear_end(0..self.segments.len(), None, self.start_offset, disposal)?;
+        }
+        let clear =
+            |it: &mut LogManifest| *it = LogManifest { generation: it.generation, ..LogManifest::default() };
+        if self.manifest.listed_end.max(self.manifest.contents.compacted_end) > Offset::ZERO {
+            self.withdraw(clear)?;
         }
         self.assumed_epoch = None;
         self.forget_last_deleted_batch();
@@ -278,6 +294,10 @@ impl Log {
     /// offset.
     fn find_truncation_point(&mut self, index: usize, end: Offset) -> Result<(u32, Offset), LogError> {
         self.load_txn_index(index)?;
+        // Damage below `end` stays. A shorter log would look intact, and lack committed records.
+        if let Some(damage) = self.damage_in(end..end.next()).next() {
+            return Ok((if damage.offsets.start < end { damage.span.end } else { damage.span.start }, end));
+        }
         let mut cursor = self.cursor_from(index, |segment| segment.floor_by_offset(end))?;
         let segment = &self.segments[index];
         while let Some(file_batch) = cursor.next().map_err(|error| self.scan_error(segment, error))? {

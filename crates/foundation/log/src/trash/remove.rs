@@ -82,6 +82,19 @@ pub(crate) fn segment(disk: &dyn Disk, dir: &Path, segment: &LogSegment, _: &Cle
     segment.paths(dir).iter().try_for_each(|path| ignore_missing(disk.remove_file(path)))
 }
 
+/// Replaces the batches of a segment with the file `staged`, and removes its offset and time indexes.
+pub(crate) fn replace_segment(
+    disk: &dyn Disk,
+    dir: &Path,
+    segment: &LogSegment,
+    staged: &Path,
+    _: &Clearance,
+) -> io::Result<()> {
+    let [batches, offsets, times, _] = segment.paths(dir);
+    [offsets, times].iter().try_for_each(|path| ignore_missing(disk.remove_file(path)))?;
+    disk.rename(staged, &batches)
+}
+
 /// Removes a file that a crash left behind.
 pub(crate) fn leftover(disk: &dyn Disk, path: &Path, _: &Clearance) -> io::Result<()> {
     disk.remove_file(path)

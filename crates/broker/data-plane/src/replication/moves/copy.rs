@@ -280,6 +280,7 @@ impl FutureLog {
             clean_shutdown: true,
             recovery_point: log.end_offset(),
             start_offset: log.start_offset(),
+            synced_prefix: copy.synced_prefix(),
             ..RecoveryParams::default()
         };
         copy.inherit_last_deleted_batch(log);

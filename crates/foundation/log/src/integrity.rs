@@ -1,0 +1,74 @@
+//! The integrity of a log: its manifest, damage, verification and repair.
+//!
+//! The manifest is a lower bound. Batches are listed only after they are synced, and are withdrawn durably before the log
+//! removes or replaces them. Listed batches that are missing or differ are [`Damage`]. Others are unverified until a
+//! [`Verifier`] has read them.
+//!
+//! A damaged log keeps its start and end offsets, and accepts appends. Reads stop before damage, and fail at it.
+
+use std::path::{Path, PathBuf};
+
+pub use crate::damage::{Damage, DamageCause};
+pub use crate::dirs::log_dir::MANIFEST_FILE;
+pub use crate::prefixes::{self, SyncedPrefix};
+pub use crate::repair::{Repair, RepairError, RepairRead, RepairScope, RepairStep};
+use crate::segment::{LOG_SUFFIX, file_name};
+pub use crate::summary::Digest;
+pub use crate::verifier::{Verifier, VerifyOptions, VerifyOutcome};
+
+/// The state of a range of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Integrity {
+    /// Its digests are known, and no damage is.
+    Verified,
+    /// A segment has no digest, for example because Kafka wrote it.
+    Unverified,
+    /// It has damage.
+    Damaged,
+}
+
+/// A use of a replica that could spread damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// Leading the partition.
+    Lead,
+    /// Serving as the source of a copy that replaces a replica.
+    Copy,
+    /// Uploading to the remote storage.
+    Upload,
+    /// Compaction.
+    Compact,
+}
+
+/// The condition for an [`Operation`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// No condition.
+    Allowed,
+    /// Only after a verification.
+    VerifyFirst,
+    /// Only if no intact replica is eligible.
+    LastResort,
+    /// Only above the damage, and without removing tombstones or markers.
+    AboveDamage,
+    /// Only after a repair.
+    Denied,
+}
+
+/// Decides whether a replica may be used for `operation`.
+pub fn verdict(integrity: Integrity, operation: Operation) -> Verdict {
+    match (integrity, operation) {
+        (Integrity::Verified, _) | (Integrity::Unverified, Operation::Lead) => Verdict::Allowed,
+        (Integrity::Unverified, _) => Verdict::VerifyFirst,
+        (Integrity::Damaged, Operation::Lead) => Verdict::LastResort,
+        (Integrity::Damaged, Operation::Compact) => Verdict::AboveDamage,
+        (Integrity::Damaged, Operation::Copy | Operation::Upload) => Verdict::Denied,
+    }
+}
+
+impl Damage {
+    /// Returns the path of the segment file in the directory of its log.
+    pub fn path(&self, log_dir: &Path) -> PathBuf {
+        log_dir.join(file_name(self.segment, LOG_SUFFIX))
+    }
+}

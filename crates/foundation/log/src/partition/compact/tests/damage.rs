@@ -1,0 +1,118 @@
+//! Tests of damage in compacted and transactional logs.
+
+use super::*;
+use crate::integrity::{RepairError, RepairScope};
+use crate::partition::tests::integrity::{Fault, PAYLOAD, checkpoint, inject, repair, restart, verify};
+use crate::{LogError, RecoveryParams};
+
+fn intact(text: &str) -> Log {
+    build(&MemDisk::new(), text, Codec::None)
+}
+
+fn damaged(text: &str, offset: i64) -> Log {
+    let disk = MemDisk::new();
+    let mut log = build(&disk, text, Codec::None);
+    inject(&disk, &mut log, offset, PAYLOAD);
+    assert_eq!(verify(&mut log), [(offset, offset + 1)]);
+    log
+}
+
+fn aborted(log: &mut Log) -> Vec<(i64, i64)> {
+    let aborted = log.aborted_between(Offset::ZERO, log.end_offset()).expect("no fault");
+    aborted.iter().map(|it| (it.first_offset.get(), it.last_offset.get())).collect()
+}
+
+#[test]
+fn the_cleaner_rejects_a_changed_epoch() {
+    let disk = MemDisk::new();
+    let mut log = build(&disk, "a=1, a=2 / z=1", Codec::None);
+    inject(&disk, &mut log, 1, Fault::Flip(15, 1));
+    assert!(matches!(clean_from(&mut log, 0, Offset::new(3), 0, LIMITS), Err(CleanerError::Corrupt { .. })));
+}
+
+#[test]
+fn compaction_above_damage_revives_no_key() {
+    let text = "a=1, b=1 / a, c=1, c=2 / z=1";
+    let mut log = damaged(text, 1);
+    clean(&mut log, 5_000);
+    clean(&mut log, 9_000);
+    repair(&mut log, &mut [intact(text)], RepairScope::Ranges).expect("repaired");
+    assert_eq!(show(&mut log), "0:a=1, 1:b=1 / ~2:a, 4:c=2");
+    let mut log = restart(&log, checkpoint(&log));
+    clean_from(&mut log, 5, Offset::new(6), 9_000, LIMITS).expect("no fault");
+    assert_eq!(show(&mut log), "1:b=1, 4:c=2");
+}
+
+#[test]
+fn the_compacted_part_is_replaced_as_a_whole() {
+    let text = "a=1, b=1 / a, c=1 / z=1";
+    let (mut log, mut peers) = (damaged(text, 2), [intact(text)]);
+    clean(&mut peers[0], 5_000);
+    clean(&mut peers[0], 9_000);
+    assert!(matches!(repair(&mut log, &mut peers, RepairScope::Ranges), Err(RepairError::Differs)));
+    let scope = RepairScope::Compacted {
+        peer_end: peers[0].compacted_end(),
+        tombstone_end: peers[0].tombstone_end(),
+    };
+    repair(&mut log, &mut peers, scope).expect("repaired");
+    let mut log = restart(&log, checkpoint(&log));
+    assert_eq!((verify(&mut log), log.tombstone_end().get()), (vec![], 3));
+    assert_eq!(show(&mut log), "1:b=1, 3:c=1");
+}
+
+#[test]
+fn a_transaction_with_a_damaged_marker_is_not_served_until_the_repair() {
+    let text = "x=1, 9@0t: a=1 / abort9 / 9@1t: b=1, commit9 / z=1";
+    let log = restart(&damaged(text, 2), RecoveryParams::default());
+    let mut log = restart(&log, checkpoint(&log));
+    let mut read = |from| log.read_committed(Offset::new(from), 1_000, Offset::new(6), true);
+    assert_eq!(read(0).expect("stable").expect("a batch").0.end_offset.get(), 1);
+    assert!(matches!(read(1), Err(LogError::Damaged { .. })));
+    repair(&mut log, &mut [intact(text)], RepairScope::Ranges).expect("repaired");
+    assert_eq!(aborted(&mut restart(&log, checkpoint(&log))), [(1, 2)]);
+}
+
+#[test]
+fn a_repair_ends_a_transaction_that_recovery_left_open() {
+    let text = "9@0t: a=1, commit9, z=1";
+    let mut log = restart(&damaged(text, 1), RecoveryParams::default());
+    assert_eq!(log.last_stable_offset(Offset::new(3)).get(), 0);
+    repair(&mut log, &mut [intact(text)], RepairScope::Ranges).expect("repaired");
+    assert_eq!(log.last_stable_offset(Offset::new(3)).get(), 3);
+}
+
+#[test]
+fn an_accepted_loss_keeps_the_outcomes_of_transactions() {
+    for (lost, later, is_known, expected) in [
+        ("abort9", "commit9", true, Some((0, 1))),
+        ("abort9", "commit9", false, Some((0, 1))),
+        ("commit9", "abort9", true, Some((2, 3))),
+        ("x=1", "commit9", true, None),
+    ] {
+        let mut log = damaged(&format!("9@0t: a=1, {lost}, 9@1t: b=1, {later}"), 1);
+        if !is_known {
+            log = restart(&log, RecoveryParams::default());
+        }
+        repair(&mut log, &mut [], RepairScope::AcceptLoss).expect("accepted");
+        assert_eq!(aborted(&mut log), Vec::from_iter(expected));
+        assert_eq!(aborted(&mut restart(&log, RecoveryParams::default())), Vec::from_iter(expected));
+    }
+}
+
+#[test]
+fn a_crash_during_compaction_is_no_damage() {
+    for crash in [disk::Crash::Process, disk::Crash::Power] {
+        let completed = (0..1_000).any(|step| {
+            let disk = MemDisk::new();
+            let mut log = build(&disk, "a=1, b=1 / a=2, b / a=3 / z=1", Codec::None);
+            log.flush().expect("no fault");
+            let params = checkpoint(&log);
+            disk.stop_after(step);
+            let result = clean_from(&mut log, 0, Offset::new(6), 5_000, LIMITS);
+            disk.crash(crash);
+            assert_eq!(verify(&mut restart(&log, params)), [], "{crash:?} at step {step}");
+            result.is_ok() && !log.is_poisoned()
+        });
+        assert!(completed);
+    }
+}

@@ -1,0 +1,216 @@
+//! The log's part of verification: reports its damage, starts verifiers, and applies their results.
+
+use std::ops::Range;
+
+use model::Offset;
+
+use crate::damage::Damage;
+use crate::error::LogError;
+use crate::integrity::Integrity;
+use crate::manifest::Replacement;
+use crate::partition::Log;
+use crate::summary::Digest;
+use crate::verifier::{SegmentView, Verifier, VerifyOptions, VerifyOutcome};
+
+impl Log {
+    /// Returns the damaged ranges from the log start offset on, in order.
+    pub fn damage(&self) -> Vec<Damage> {
+        let clip = |it: &Damage| Damage {
+            offsets: it.offsets.start.max(self.start_offset)..it.offsets.end,
+            ..it.clone()
+        };
+        self.damage_in(self.start_offset..self.end_offset).map(clip).collect()
+    }
+
+    /// Whether the log has damage.
+    pub fn is_damaged(&self) -> bool {
+        self.damage_in(self.start_offset..self.end_offset).next().is_some()
+    }
+
+    /// Returns the state of a range.
+    pub fn integrity(&self, offsets: Range<Offset>) -> Integrity {
+        let offsets = offsets.start.max(self.start_offset)..offsets.end.min(self.end_offset);
+        if self.damage_in(offsets.clone()).next().is_some() {
+            return Integrity::Damaged;
+        }
+        // A segment with damage elsewhere has been read, but gets no digest before its repair.
+        let mut segments = self.segments[self.segment_range(&offsets)].iter();
+        if segments.all(|it| it.summary.is_some() || !it.damage.is_empty()) {
+            Integrity::Verified
+        } else {
+            Integrity::Unverified
+        }
+    }
+
+    /// Starts to verify the segment that has `from`. Returns `None` at the log end offset.
+    pub fn begin_verify(&self, from: Offset, options: VerifyOptions) -> Option<Verifier> {
+        let from = from.max(self.start_offset);
+        let index = self.segment_index(from);
+        (from < self.end_offset).then(|| self.verifier(index, self.segment_end(index), options))
+    }
+
+    /// Lists the verified segment, or records its damage.
+    pub fn finish_verify(&mut self, verifier: Verifier) -> Result<VerifyOutcome, LogError> {
+        assert!(verifier.is_done(), "{}: a verification is incomplete", self.dir.display());
+        self.prepare_write()?;
+        let Verifier { view, check, mut damage, .. } = verifier;
+        let Some(index) = self.index_of(&view) else { return Ok(VerifyOutcome::Stale) };
+        let (size, end) = (self.segments[index].size, self.segment_end(index));
+        // Appends since the snapshot may have gone to a file that no longer has a name.
+        if let Some(tail) = damage
+            .last_mut()
+            .filter(|it| it.span.end == view.size && it.cause == crate::damage::DamageCause::Missing)
+        {
+            (tail.span.end, tail.offsets.end) = (size, end);
+        }
+        let is_intact = damage.is_empty();
+        let affects_transactions = self.segments[index].damage.iter().any(Damage::affects_transactions);
+        if self.segments[index].has_other_damage(&damage) {
+            // The handle with the unsynced writes must report their errors before it is closed.
+            super::listing::ignore_temporary(self.flush())?;
+            self.set_damage(index, damage)?;
+            if affects_transactions {
+                let offsets = view.offsets.start..end;
+                self.manifest.contents.replacement = Some(Replacement { offsets, ..Replacement::default() });
+            }
+            self.store_damage()?;
+        }
+        if is_intact && self.segments[index].summary.is_none() {
+            let (summary, is_closed) =
+                (self.extend_summary(index, check.actual, size), index + 1 < self.segments.len());
+            self.segments[index].summary = summary.map(|it| if is_closed { it.closed_at(end) } else { it });
+            if is_closed {
+                self.manifest.is_dirty = true;
+                self.store_manifest()?;
+            } else if let Some(synced) = summary.filter(|it| it.end <= self.recovery_point) {
+                self.manifest.list(synced);
+            }
+        }
+        let is_damaged = self.integrity(view.offsets) == Integrity::Damaged;
+        Ok(if is_damaged { VerifyOutcome::Damaged } else { VerifyOutcome::Intact })
+    }
+
+    /// Returns the digest of the batches whose last offset is in the range.
+    pub fn digest(&mut self, offsets: Range<Offset>) -> Result<Digest, LogError> {
+        self.check_in_range(offsets.start)?;
+        self.check_in_range(offsets.end)?;
+        self.check_undamaged(offsets.clone())?;
+        let mut digest = Digest::default();
+        for index in self.segment_range(&offsets) {
+            if let Some(whole) =
+                self.segments[index].summary.filter(|it| offsets.start <= it.base && it.end <= offsets.end)
+            {
+                digest += whole.digest;
+                continue;
+            }
+            let mut cursor = self.cursor_from(index, |it| it.floor_by_offset(offsets.start))?;
+            while let Some(batch) = cursor.next().map_err(|it| self.scan_error(&self.segments[index], it))?
+                && batch.header.last_offset() < offsets.end
+            {
+                if batch.header.last_offset() >= offsets.start {
+                    digest += Digest::of(&batch.header);
+                }
+            }
+        }
+        Ok(digest)
+    }
+
+    pub(super) fn damage_in(&self, offsets: Range<Offset>) -> impl Iterator<Item = &Damage> {
+        let segments = self.segments[self.segment_range(&offsets)].iter();
+        segments.flat_map(|it| &it.damage).filter(move |it| it.overlaps(&offsets))
+    }
+
+    pub(super) fn check_undamaged(&self, offsets: Range<Offset>) -> Result<(), LogError> {
+        self.damage_in(offsets.start.max(self.start_offset)..offsets.end)
+            .next()
+            .map_or(Ok(()), |it| Err(self.damage_error(it)))
+    }
+
+    pub(super) fn damage_error(&self, damage: &Damage) -> LogError {
+        let offsets = damage.offsets.start.max(self.start_offset)..damage.offsets.end;
+        LogError::Damaged { path: damage.path(&self.dir), offsets }
+    }
+
+    /// Returns the indexes of the segments that overlap `offsets`.
+    pub(super) fn segment_range(&self, offsets: &Range<Offset>) -> Range<usize> {
+        if offsets.is_empty() {
+            0..0
+        } else {
+            self.segment_index(offsets.start)..self.segment_index(offsets.end.plus(-1)) + 1
+        }
+    }
+
+    /// Returns a snapshot of segment `index`, whose batches end at or below `end`.
+    pub(super) fn segment_view(&self, index: usize, end: Offset) -> SegmentView {
+        let segment = &self.segments[index];
+        SegmentView {
+            disk: self.disk.clone(),
+            dir: self.dir.clone(),
+            id: segment.id(),
+            truncations: self.truncations,
+            offsets: segment.base_offset..end,
+            size: segment.size,
+            expected: self.expected_summary(index),
+            epochs: self.epochs.clone(),
+        }
+    }
+
+    /// Returns the index of a segment, if only appends have changed it since its snapshot.
+    pub(super) fn index_of(&self, view: &SegmentView) -> Option<usize> {
+        let index = self.segment_index(view.offsets.start);
+        (self.segments[index].id() == view.id && self.truncations == view.truncations && self.dir == view.dir)
+            .then_some(index)
+    }
+
+    /// Verifies segment `index` under the lock, after a scan has failed in it.
+    pub(super) fn find_damage(&self, index: usize, end: Offset) -> Result<Vec<Damage>, LogError> {
+        let mut verifier = self.verifier(index, end, VerifyOptions::default());
+        verifier.step(usize::MAX)?;
+        Ok(verifier.damage)
+    }
+
+    /// Runs a repeatable `scan`. If it fails in a segment with unknown damage, records that damage and runs it again.
+    pub(super) fn scan_around_damage(
+        &mut self,
+        scan: impl Fn(&mut Self) -> Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        for _ in 0..self.segments.len() {
+            let Err(error) = scan(self) else { return Ok(()) };
+            let (LogError::Corrupt { path, .. } | LogError::Io { path, .. }) = &error else {
+                return Err(error);
+            };
+            let Some(index) = self.segments.iter().position(|it| it.path(&self.dir) == *path) else {
+                return Err(error);
+            };
+            let damage = self.find_damage(index, self.segment_end(index))?;
+            if !self.segments[index].has_other_damage(&damage) {
+                return Err(error);
+            }
+            self.set_damage(index, damage)?;
+        }
+        scan(self)
+    }
+
+    fn set_damage(&mut self, index: usize, damage: Vec<Damage>) -> Result<(), LogError> {
+        // A cleaner pass or a repair in progress relies on the earlier damage.
+        self.abandon_swap()?;
+        self.truncations += 1;
+        self.manifest.is_dirty = true;
+        let had_damage = !self.segments[index].damage.is_empty();
+        self.segments[index].set_damage(damage);
+        // The indexes may lack batches that are readable again.
+        if had_damage { self.rebuild_indexes(index) } else { Ok(()) }
+    }
+
+    fn verifier(&self, index: usize, end: Offset, options: VerifyOptions) -> Verifier {
+        let segment = &self.segments[index];
+        let is_unlisted = segment.summary.is_none() && index + 1 < self.segments.len();
+        // Weaker options must not end known damage.
+        let options = VerifyOptions {
+            bypasses_cache: options.bypasses_cache || !segment.damage.is_empty(),
+            forbids_gaps: segment.damage.iter().any(|it| it.span.is_empty())
+                || (options.forbids_gaps && is_unlisted && end > self.compacted_end()),
+        };
+        Verifier::new(self.segment_view(index, end), options)
+    }
+}

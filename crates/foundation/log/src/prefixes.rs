@@ -1,0 +1,103 @@
+//! The checkpoint `.kastle_active_segments`, which extends the manifests of a log directory by the synced prefix of each
+//! log's last segment. One write covers all logs, and precedes that of the recovery points.
+//!
+//! Kafka and release 0.4 change logs without updating manifests. They also drop Kastle's line from the recovery point
+//! checkpoint, and a rollback removes this file. Either makes the next startup discard the directory's manifests.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use disk::{Disk, is_full, write_atomically};
+use model::{PartitionIndex, TopicId, TopicName, TopicPartition};
+
+use crate::checkpoint::{self, CheckpointOffsets, RECOVERY_POINT};
+use crate::dirs::log_dir::{DirName, MANIFEST_FILE};
+use crate::manifest::{read_checksummed, with_checksum};
+use crate::summary::{Fields, SegmentSummary};
+
+/// The name of the file in a log directory.
+pub const FILE_NAME: &str = ".kastle_active_segments";
+
+/// The synced part of a log's last listed segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SyncedPrefix {
+    pub(crate) topic_id: TopicId,
+    /// The generation of the manifest that it extends.
+    pub(crate) generation: u32,
+    pub(crate) summary: SegmentSummary,
+}
+
+/// The contents of the checkpoint.
+pub type SyncedPrefixes = BTreeMap<TopicPartition, SyncedPrefix>;
+
+/// Reads the checkpoint of the log directory `dir`, or discards its manifests if they are stale. Call this before any of
+/// its logs is opened, and before `recovery_points` are written again.
+pub fn load(disk: &dyn Disk, dir: &Path, recovery_points: &CheckpointOffsets) -> io::Result<SyncedPrefixes> {
+    let (path, is_foreign) = (dir.join(FILE_NAME), checkpoint::has_foreign_recovery_points(disk, dir)?);
+    if !is_foreign && disk.exists(&path)? {
+        return Ok(read_checksummed(disk, &path)?
+            .unwrap_or_default()
+            .lines()
+            .filter_map(parse_line)
+            .collect());
+    }
+    discard_manifests(disk, dir)?;
+    let mut marked = write(disk, dir, &encode(&SyncedPrefixes::new()));
+    if is_foreign {
+        marked = marked.and_then(|()| checkpoint::write(disk, dir, RECOVERY_POINT, recovery_points));
+    }
+    match marked {
+        Err(error) if !is_full(&error) => Err(error),
+        _ => Ok(SyncedPrefixes::new()),
+    }
+}
+
+/// Returns the text for [`write()`].
+pub fn encode(prefixes: &SyncedPrefixes) -> String {
+    let mut text = String::new();
+    text.extend(prefixes.iter().map(|(name, SyncedPrefix { topic_id, generation, summary })| {
+        format!("{} {} {topic_id} {generation} {summary}\n", name.topic, name.partition)
+    }));
+    with_checksum(&text)
+}
+
+/// Atomically replaces the checkpoint in `dir`. On a full disk it is emptied, because a new recovery point must not make
+/// the prefix of a removed log valid again.
+pub fn write(disk: &dyn Disk, dir: &Path, text: &str) -> io::Result<()> {
+    let path = dir.join(FILE_NAME);
+    match write_atomically(disk, &path, text.as_bytes()) {
+        Err(error) if is_full(&error) => {
+            if disk.exists(&path)? {
+                let file = disk.open(&path, disk::OpenMode::WriteExisting)?;
+                file.truncate(0).and_then(|()| file.sync())?;
+            }
+            Err(error)
+        }
+        written => written,
+    }
+}
+
+fn parse_line(line: &str) -> Option<(TopicPartition, SyncedPrefix)> {
+    let mut fields = Fields::of(line);
+    let (topic, partition) =
+        (TopicName::new(fields.word()?).ok()?, PartitionIndex::from_wire(fields.parse()?)?);
+    let (topic_id, generation) = (fields.parse()?, fields.parse()?);
+    let summary = SegmentSummary::parse(&mut fields)?;
+    Some((TopicPartition { topic, partition }, SyncedPrefix { topic_id, generation, summary }))
+}
+
+/// Durably removes the manifests of the logs in `dir` and in its trash.
+fn discard_manifests(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    for entry in disk.list(dir)?.iter().filter(|it| it.is_dir) {
+        let (log, path) = (dir.join(&entry.name), dir.join(&entry.name).join(MANIFEST_FILE));
+        if DirName::parse(&entry.name) == DirName::Trash {
+            discard_manifests(disk, &log)?;
+        } else if crate::dirs::log_dir::partition_of(&entry.name).is_some()
+            && disk.exists(&path).unwrap_or(false)
+        {
+            disk.remove_file(&path).and_then(|()| disk.sync_dir(&log))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,351 @@
+//! Verifies one segment in steps, without the log's lock.
+//!
+//! Each batch needs a valid CRC and offsets that continue the previous batch, and together they need the stored digest.
+//! After a bad batch, the verifier searches for the next intact one. A record's value may contain batches too, so a
+//! candidate is accepted only if the bad batch's header, the offset index or the headers after it confirm it.
+//!
+//! If only the digest differs, the leader epoch cache locates a changed epoch. Otherwise all that it covers is damaged.
+
+pub(crate) mod reader;
+
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use disk::{Disk, OpenMode};
+use model::Offset;
+use records::batch::BatchHeader;
+
+use crate::damage::{Damage, DamageCause, MissingFile};
+use crate::epochs::LeaderEpochCache;
+use crate::error::LogError;
+use crate::index::{OffsetEntry, SparseIndex};
+use crate::segment::{FileBatch, INDEX_SUFFIX, LOG_SUFFIX, SegmentId, file_name};
+use crate::summary::{Digest, SegmentSummary, SummaryCheck};
+use reader::BlockReader;
+
+/// Further damage in a segment extends its last range, which bounds the manifest and the number of fetches.
+const RANGES_MAX: usize = 64;
+/// Consecutive batches of this size are not taken for the value of a record.
+const CHAIN_BYTES: u32 = 16 << 20;
+
+/// The settings of a verification.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct VerifyOptions {
+    /// Whether to read the device instead of the page cache.
+    pub bypasses_cache: bool,
+    /// Whether a gap after an unlisted segment without signs of compaction is damage.
+    pub forbids_gaps: bool,
+}
+
+/// The result of a verification.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VerifyOutcome {
+    /// The segment has no damage above the log start offset.
+    Intact,
+    /// The log has recorded the segment's damage.
+    Damaged,
+    /// The segment changed meanwhile, and the result was discarded.
+    Stale,
+}
+
+/// A snapshot of a segment, for use without the log's lock.
+pub(crate) struct SegmentView {
+    pub disk: Arc<dyn Disk>,
+    pub dir: PathBuf,
+    pub id: SegmentId,
+    /// The log's truncation count.
+    pub truncations: u64,
+    pub offsets: Range<Offset>,
+    pub size: u32,
+    pub expected: Option<SegmentSummary>,
+    pub epochs: LeaderEpochCache,
+}
+
+/// A verification in progress.
+pub struct Verifier {
+    pub(crate) view: SegmentView,
+    options: VerifyOptions,
+    reader: Option<BlockReader>,
+    /// Loaded by the first search.
+    index: Option<SparseIndex<OffsetEntry>>,
+    is_missing: bool,
+    is_done: bool,
+    position: u32,
+    /// Whether `position` is not known to be the start of a batch.
+    is_searching: bool,
+    /// The last intact batch, and the end of the one before it.
+    last: Option<(FileBatch, Offset)>,
+    pub(crate) check: SummaryCheck,
+    /// The digest of the listed batches with the epochs of the cache.
+    corrected: Digest,
+    /// The listed batches whose epoch differs from the cache.
+    other_epochs: Vec<Damage>,
+    pub(crate) damage: Vec<Damage>,
+}
+
+impl SegmentView {
+    pub fn path(&self) -> PathBuf {
+        self.dir.join(file_name(self.offsets.start, LOG_SUFFIX))
+    }
+}
+
+impl Verifier {
+    pub(crate) fn new(view: SegmentView, options: VerifyOptions) -> Self {
+        Self {
+            check: SummaryCheck::new(view.offsets.start, view.expected),
+            view,
+            options,
+            reader: None,
+            index: None,
+            is_missing: false,
+            is_done: false,
+            position: 0,
+            is_searching: false,
+            last: None,
+            corrected: Digest::default(),
+            other_epochs: Vec::new(),
+            damage: Vec::new(),
+        }
+    }
+
+    /// Returns the offsets of the segment.
+    pub fn offsets(&self) -> Range<Offset> {
+        self.view.offsets.clone()
+    }
+
+    /// Returns the size of the segment.
+    pub fn size_bytes(&self) -> u64 {
+        self.view.size.into()
+    }
+
+    /// Whether the result is ready for `Log::finish_verify`.
+    pub fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    /// Verifies about `bytes_max` bytes, and returns their number. An error is no sign of damage.
+    pub fn step(&mut self, bytes_max: usize) -> Result<u64, LogError> {
+        if self.is_done {
+            return Ok(0);
+        }
+        let mut reader = match self.reader.take() {
+            Some(reader) => reader,
+            None => self.open().map_err(LogError::io("open", &self.view.path()))?,
+        };
+        let start = self.position;
+        while self.position < reader.len && ((self.position - start) as usize) < bytes_max.max(1) {
+            if self.is_searching { self.search(&mut reader) } else { self.verify_batch(&mut reader) }
+        }
+        if self.position < reader.len {
+            self.reader = Some(reader)
+        } else {
+            self.finish(&reader)
+        }
+        Ok(u64::from(self.position - start))
+    }
+
+    /// Opens the file by its path, because the log's handle would hide that it was removed.
+    fn open(&mut self) -> io::Result<BlockReader> {
+        let (disk, path) = (&self.view.disk, self.view.path());
+        let opened = if self.options.bypasses_cache {
+            disk.open_uncached(&path)
+        } else {
+            disk.open(&path, OpenMode::Read)
+        };
+        let file = match opened {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && disk.exists(&self.view.dir)? => {
+                self.is_missing = true;
+                Arc::new(MissingFile)
+            }
+            opened => opened?,
+        };
+        let len = file.len()?.min(self.view.size.into()) as u32;
+        Ok(BlockReader::new(file, len))
+    }
+
+    fn verify_batch(&mut self, reader: &mut BlockReader) {
+        let (position, next) = (self.position, self.check.actual.end);
+        let follows_damage = position > self.intact_end();
+        let Some(batch) = reader.batch(position) else { return self.skip_bad_batch(reader) };
+        let (header, first) = (batch.header, if follows_damage { batch.first_offset() } else { next });
+        let batch = FileBatch { position, header };
+        self.position = batch.end();
+        if !self.can_follow(&header, next, follows_damage) || (follows_damage && first <= next) {
+            return;
+        }
+        let following = reader.header(batch.end());
+        if let Some(following) = following.filter(|it| (next..header.next_offset()).contains(&it.base_offset))
+            && header.base_offset > next
+        {
+            // Either base offset may be wrong, unless this batch fits exactly before the following one.
+            if following.base_offset.since(next) != i64::from(header.last_offset_delta) + 1
+                && reader.batch(batch.end()).is_some()
+            {
+                self.position += following.size_bytes as u32;
+            }
+            return;
+        }
+        if self.has_isolated_epoch(&header, following) {
+            return;
+        }
+        if follows_damage {
+            let damage = self.corrupt(next..first, self.intact_end()..position);
+            add_range(&mut self.damage, damage);
+        }
+        self.accept(batch, first);
+    }
+
+    /// Whether the offsets of a batch are possible after one that ends at `next`.
+    fn can_follow(&self, header: &BatchHeader, next: Offset, follows_damage: bool) -> bool {
+        let is_contiguous = self.check.expected.is_some_and(|it| (it.gaps_end..it.end).contains(&next));
+        let may_skip = follows_damage || !is_contiguous || header.is_legacy_wrapper();
+        header.next_offset() <= self.view.offsets.end
+            && if header.base_offset == next {
+                !follows_damage
+            } else {
+                header.base_offset > next && may_skip
+            }
+    }
+
+    /// Whether an unlisted batch is between two of one other epoch. Old Kafka releases wrote -1 for an unknown epoch.
+    fn has_isolated_epoch(&self, header: &BatchHeader, following: Option<BatchHeader>) -> bool {
+        let Some(((last, _), following)) = self.last.zip(following) else { return false };
+        let (before, own) = (last.header.leader_epoch, header.leader_epoch);
+        header.base_offset >= self.check.covered_end()
+            && before == following.leader_epoch
+            && before != own
+            && ![before.get(), own.get()].contains(&-1)
+    }
+
+    fn accept(&mut self, batch: FileBatch, first: Offset) {
+        let header = batch.header;
+        if header.base_offset < self.check.covered_end() {
+            let cached =
+                self.view.epochs.epoch_for_offset(header.last_offset()).filter(|_| !header.is_legacy());
+            let leader_epoch = cached.unwrap_or(header.leader_epoch);
+            self.corrected += Digest::of(&BatchHeader { leader_epoch, ..header });
+            if leader_epoch != header.leader_epoch {
+                let damage = self.corrupt(first..header.next_offset(), batch.position..batch.end());
+                add_range(&mut self.other_epochs, damage);
+            }
+        }
+        self.check.push(&header);
+        self.last = Some((batch, first));
+    }
+
+    /// Continues after a batch with a wrong CRC if its length and last offset agree with the next one.
+    fn skip_bad_batch(&mut self, reader: &mut BlockReader) {
+        let bad = reader.header(self.position).map(|header| FileBatch { position: self.position, header });
+        match bad.filter(|bad| {
+            reader.header(bad.end()).is_some_and(|it| it.base_offset == bad.header.next_offset())
+        }) {
+            Some(bad) => self.position = bad.end(),
+            None => (self.position, self.is_searching) = (self.position + 1, true),
+        }
+    }
+
+    /// Ends the search if a batch of the log starts at the current position, and otherwise advances.
+    fn search(&mut self, reader: &mut BlockReader) {
+        let (start, mut next) = (self.position, self.check.actual.end);
+        if !reader.header(start).is_some_and(|it| self.can_follow(&it, next, true))
+            || reader.batch(start).is_none()
+        {
+            self.position += 1;
+            return;
+        }
+        let mut position = start;
+        while let Some(header) =
+            reader.header(position).filter(|it| self.can_follow(it, next, position == start))
+        {
+            let batch = FileBatch { position, header };
+            if batch.end() >= reader.len || position - start >= CHAIN_BYTES || self.is_indexed(&batch) {
+                (self.position, self.is_searching) = (start, false);
+                return;
+            }
+            (self.position, position, next) = (position + 1, batch.end(), header.next_offset());
+        }
+        self.position = self.position.max(start + 1);
+    }
+
+    fn is_indexed(&mut self, batch: &FileBatch) -> bool {
+        let (view, base) = (&self.view, self.view.offsets.start);
+        let index = self.index.get_or_insert_with(|| {
+            SparseIndex::load(view.disk.as_ref(), &view.dir.join(file_name(base, INDEX_SUFFIX)), |_| true)
+                .unwrap_or_default()
+        });
+        index.floor(|it| it.position <= batch.position).is_some_and(|it| {
+            it.position == batch.position && i64::from(it.offset) == batch.header.last_offset().since(base)
+        })
+    }
+
+    fn finish(&mut self, reader: &BlockReader) {
+        self.is_done = true;
+        let mut found = std::mem::take(&mut self.damage);
+        found.extend(self.damaged_tail(reader));
+        if let Some(expected) = self.check.expected.filter(|_| !self.check.has_passed()) {
+            if found.iter().any(|it| it.span.start < expected.size) || self.corrected == expected.digest {
+                found.append(&mut self.other_epochs);
+            } else {
+                found.push(self.corrupt(expected.base..expected.end, 0..expected.size));
+            }
+        }
+        found.sort_by_key(|it| it.span.start);
+        for mut damage in found.into_iter().filter(|it| !it.offsets.is_empty()) {
+            if reader
+                .unreadable
+                .as_ref()
+                .is_some_and(|it| it.start < damage.span.end && damage.span.start < it.end)
+            {
+                damage.cause = DamageCause::Unreadable;
+            }
+            add_range(&mut self.damage, damage);
+        }
+    }
+
+    /// Returns the damage after the last intact batch.
+    fn damaged_tail(&self, reader: &BlockReader) -> Option<Damage> {
+        let (next, end, size) = (self.check.actual.end, self.view.offsets.end, self.view.size);
+        let tail = self.corrupt(next..end, self.intact_end()..size);
+        if tail.span.is_empty() {
+            let is_unexplained = self.check.covered_end() < end && self.check.actual.gaps_end == Offset::ZERO;
+            let is_lost = self.options.forbids_gaps && is_unexplained && next < end;
+            return is_lost.then_some(Damage { cause: DamageCause::Missing, ..tail });
+        }
+        Some(match self.last {
+            _ if self.is_missing => Damage { cause: DamageCause::Missing, ..tail },
+            // Excess bytes have no offsets of their own.
+            Some((last, first)) if next == end => self.corrupt(first..end, last.position..size),
+            _ if reader.len < size => Damage { cause: DamageCause::Truncated, ..tail },
+            _ => tail,
+        })
+    }
+
+    /// Returns the position after the last intact batch.
+    fn intact_end(&self) -> u32 {
+        self.last.map_or(0, |(batch, _)| batch.end())
+    }
+
+    fn corrupt(&self, offsets: Range<Offset>, span: Range<u32>) -> Damage {
+        Damage {
+            offsets,
+            segment: self.view.offsets.start,
+            cause: DamageCause::Corrupt,
+            span,
+            unstable_from: None,
+        }
+    }
+}
+
+/// Appends a range that does not start before the last one, or merges the two.
+fn add_range(ranges: &mut Vec<Damage>, new: Damage) {
+    let is_full = ranges.len() >= RANGES_MAX;
+    match ranges.last_mut() {
+        Some(last) if is_full || new.span.start <= last.span.end => {
+            last.offsets.end = last.offsets.end.max(new.offsets.end);
+            last.span.end = last.span.end.max(new.span.end);
+        }
+        _ => ranges.push(new),
+    }
+}
