@@ -6,7 +6,6 @@ use std::time::Duration;
 use log::trash::EntryReader;
 use model::{Offset, PartitionIndex};
 use private_rpc::diagnosis::TrashQuery;
-use records::batch::{BatchHeader, BatchRef, patch};
 use tokio::time::{Instant, sleep};
 
 use crate::DataPlane;
@@ -79,7 +78,7 @@ impl DataPlane {
             let live = live_dir(&plane, (selected.topic_id, index), &mut entry, &entries);
             Ok(Box::new(EntryReader::open(plane.trash.dirs[dir].clone(), entry, live.as_deref(), start)?))
         };
-        let mut reader = self.plane.options.blocking.run(open).await?;
+        let reader = self.plane.options.blocking.run(open).await?;
         let (size_bytes, in_doubt) = (reader.size_bytes, reader.in_doubt.clone());
         if let Some(first) = in_doubt.iter().min().filter(|_| !query.allows_missing) {
             return Err(TrashCopyError::InDoubt(*first));
@@ -90,73 +89,15 @@ impl DataPlane {
                 self.leaders(id).into_iter().find(|it| it.index() == index)
             };
             let leader = poll(find).await?;
-            let batches = std::iter::from_fn(move || Some(reader.read(1).transpose()?.map(|it| it.0)));
-            append_all(
-                &leader,
-                MergingReader { batches: Box::new(batches), peeked: None, start: None },
-                start,
-            )
-            .await?;
+            append_all(&leader, reader, start).await?;
         }
         Ok((size_bytes, in_doubt))
     }
 }
 
-/// Adds gaps and the offsets of empty batches to the batch before them, which then looks compacted. A gap would be
-/// reported as a lost segment, and kafka-go panics on consecutive empty batches (segmentio/kafka-go#874).
-/// Leading empty batches are dropped, because kafka-go and Sarama do not advance past a response without records.
-struct MergingReader {
-    batches: Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send>,
-    peeked: Option<Vec<u8>>,
-    /// The first offset of the first batch, once that is read.
-    start: Option<Offset>,
-}
-
-impl MergingReader {
-    /// Returns about `bytes_max` bytes of batches and the offset after them, or `None` at the end.
-    fn read(&mut self, bytes_max: usize) -> io::Result<Option<(Vec<u8>, Offset)>> {
-        let (mut batches, mut end) = (Vec::new(), None);
-        while batches.len() < bytes_max
-            && let Some((mut header, mut bytes)) = self.next_batch()?
-        {
-            if self.start.is_none() {
-                if header.count == 0 && !header.is_legacy() {
-                    continue;
-                }
-                self.start = Some(BatchRef::parse(&bytes).map_err(io::Error::other)?.first_offset());
-            }
-            let own_delta = header.last_offset_delta;
-            while let Some((next, next_bytes)) = self.next_batch()? {
-                let last = if next.count == 0 { next.last_offset() } else { next.base_offset.plus(-1) };
-                let delta = i32::try_from(last.since(header.base_offset)).ok();
-                let delta = delta.filter(|it| *it >= own_delta && !next.is_legacy() && !header.is_legacy());
-                header.last_offset_delta = delta.unwrap_or(header.last_offset_delta);
-                if delta.is_none() || next.count != 0 {
-                    self.peeked = Some(next_bytes);
-                    break;
-                }
-            }
-            if header.last_offset_delta != own_delta {
-                patch::set_last_offset_delta(&mut bytes, header.last_offset_delta);
-            }
-            batches.append(&mut bytes);
-            end = Some(header.next_offset());
-        }
-        Ok(end.map(|end| (batches, end)))
-    }
-
-    fn next_batch(&mut self) -> io::Result<Option<(BatchHeader, Vec<u8>)>> {
-        if self.peeked.is_none() {
-            self.peeked = self.batches.next().transpose()?;
-        }
-        let Some(bytes) = self.peeked.take() else { return Ok(None) };
-        Ok(Some((BatchHeader::parse(&bytes).map_err(io::Error::other)?, bytes)))
-    }
-}
-
 async fn append_all(
     leader: &LeaderHandle,
-    mut reader: MergingReader,
+    mut reader: Box<EntryReader>,
     start: Offset,
 ) -> Result<(), TrashCopyError> {
     let mut end = Offset::ZERO;
@@ -169,7 +110,7 @@ async fn append_all(
         end = next;
         poll(|| leader.offsets().filter(|it| it.high_watermark >= next)).await?;
     }
-    let start = start.max(reader.start.unwrap_or(start)).min(end);
+    let start = start.max(reader.first_offset.unwrap_or(start)).min(end);
     if start > Offset::ZERO {
         // Below it are a gap, and possibly records of an earlier deletion in the first batch.
         leader.delete_below(start).await.map_err(|error| TrashCopyError::Append(error.to_string()))?;
@@ -180,7 +121,7 @@ async fn append_all(
 /// Appends the next batches if the log ends at `end`, and returns its new end. Blocks on the file system.
 fn append_next(
     leader: &LeaderHandle,
-    reader: &mut MergingReader,
+    reader: &mut EntryReader,
     end: Offset,
 ) -> Result<Option<Offset>, TrashCopyError> {
     // Only a single batch can be appended more than `i32::MAX` offsets after the log's end.
@@ -210,30 +151,4 @@ async fn poll<T>(check: impl Fn() -> Option<T>) -> Result<T, TrashCopyError> {
         sleep(POLL_INTERVAL).await;
     }
     Err(TrashCopyError::Unavailable)
-}
-
-#[cfg(test)]
-mod tests {
-    use model::{LeaderEpoch, Timestamp};
-    use records::batch::Batches;
-
-    use super::*;
-
-    #[test]
-    fn the_copy_of_a_compacted_log_has_no_gaps() {
-        let batches = [2, 3, 7].into_iter().map(|offset| -> io::Result<Vec<u8>> {
-            let mut bytes = crate::tests::batch(Timestamp::new(1), "v");
-            patch::set_offset_and_epoch(&mut bytes, Offset::new(offset), LeaderEpoch::new(0));
-            Ok(bytes)
-        });
-        let mut reader = MergingReader { batches: Box::new(batches), peeked: None, start: None };
-        let (bytes, _) = reader.read(APPEND_BYTES).expect("no fault").expect("it has batches");
-        let offsets = Batches::new(&bytes).map(|batch| {
-            let batch = batch.expect("a complete batch");
-            batch.check_crc().expect("a valid CRC");
-            batch.header.base_offset.get()..batch.header.next_offset().get()
-        });
-        assert_eq!(offsets.collect::<Vec<_>>(), [2..3, 3..7, 7..8]);
-        assert_eq!(reader.start, Some(Offset::new(2)));
-    }
 }

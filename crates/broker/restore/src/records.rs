@@ -4,15 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Image, PartitionRegistration};
-use model::{NodeId, PartitionIndex, TRANSACTIONS_TOPIC, TrashCause};
+use model::{NodeId, PartitionIndex, RESTORE_REPLICATION_FACTOR, TRANSACTIONS_TOPIC, TrashCause};
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
 
 use crate::{RestoreError, check_upgraded, from_entry, some_of, tiered, unused_name};
 
 /// The default name of the new topic ends with this.
 const TARGET_SUFFIX: &str = "-restored";
-/// The replication factor of the copy of a deleted topic.
-const REPLICATION_FACTOR: usize = 3;
 
 /// Plans the restore of the entries that `query` selects. `listing` has all entries with its topic's name.
 pub fn plan_records(
@@ -129,7 +127,7 @@ pub fn plan_copy(
     }
     let known =
         BTreeSet::from_iter(image.brokers().map(|it| it.id.get()).chain(listing.unreachable.iter().copied()));
-    let factor = live.map_or(REPLICATION_FACTOR, |it| it.1.replicas.len());
+    let factor = live.map_or(RESTORE_REPLICATION_FACTOR, |it| it.1.replicas.len());
     let brokers = image.brokers().filter(|it| !it.fenced).map(|it| it.id.get());
     let brokers = Vec::from_iter(brokers.filter(|it| !listing.unreachable.contains(it)));
     let mut planned = BTreeMap::from_iter(plan.partitions.drain(..).map(|it| (it.partition, it)));

@@ -148,6 +148,11 @@ impl Trash {
         of_partition(&self.lock(), partition, topic_id).cloned().collect()
     }
 
+    /// Returns the size of the entries that are not held.
+    pub fn evictable_bytes(&self) -> u64 {
+        self.lock().values().filter(|it| !it.is_held).map(|it| it.bytes).sum()
+    }
+
     /// Whether `is_selected` is true for any entry.
     pub fn has(&self, is_selected: impl Fn(&Entry) -> bool) -> bool {
         self.lock().values().any(is_selected)

@@ -25,12 +25,15 @@ pub struct EntryReader {
     pub in_doubt: Vec<Offset>,
     /// The size of all batches, including the omitted ones and those in a segment of the live log.
     pub size_bytes: u64,
+    /// The first offset that [`Self::read`] has returned.
+    pub first_offset: Option<Offset>,
     trash: Arc<Trash>,
     entry: Entry,
     entries: Vec<Entry>,
     /// The directories of the unread segments.
     segments: BTreeMap<Offset, PathBuf>,
     current: Option<OpenSegment>,
+    peeked: Option<(BatchHeader, Vec<u8>)>,
     next: Offset,
     /// The first offset of each omitted transaction, by its producer and the offset of its marker.
     omitted: BTreeMap<(ProducerId, Offset), Offset>,
@@ -68,11 +71,13 @@ impl EntryReader {
         let mut reader = Self {
             in_doubt: Vec::new(),
             size_bytes: 0,
+            first_offset: None,
             trash,
             entry,
             entries,
             segments: segments.clone(),
             current: None,
+            peeked: None,
             next: start,
             omitted: BTreeMap::new(),
         };
@@ -81,23 +86,58 @@ impl EntryReader {
     }
 
     /// Returns about `bytes_max` bytes of batches and the offset after them, or `None` at the end.
+    ///
+    /// Gaps and the offsets of empty or omitted batches are added to the batch before them, which then looks compacted.
+    /// A gap would be reported as a lost segment, and kafka-go panics on consecutive empty batches (segmentio/kafka-go#874).
+    /// Leading ones are dropped, because kafka-go and Sarama do not advance past a response without records.
     pub fn read(&mut self, bytes_max: usize) -> io::Result<Option<(Vec<u8>, Offset)>> {
         let (mut batches, mut end) = (Vec::new(), None);
         while batches.len() < bytes_max
-            && let Some((header, mut bytes)) = self.next_batch()?
+            && let Some((mut header, mut bytes)) = self.next_batch()?
         {
+            if self.first_offset.is_none() {
+                if self.has_no_records(&header) {
+                    continue;
+                }
+                self.first_offset = Some(BatchRef::parse(&bytes).map_err(io::Error::other)?.first_offset());
+            }
             if self.is_omitted(&header) {
-                // An empty batch preserves the offsets, because a gap would be reported as lost records.
+                // The previous batch could not be extended over these offsets.
                 bytes.clear();
                 write_empty_batch(&header, &mut bytes);
             }
             if !header.is_legacy() {
                 patch::remove_producer(&mut bytes);
+                self.extend_batch(&mut header, &mut bytes)?;
             }
             batches.append(&mut bytes);
-            end = Some(self.next);
+            end = Some(header.next_offset());
         }
         Ok(end.map(|end| (batches, end)))
+    }
+
+    /// Extends a batch up to the next one with records, as far as the format allows.
+    fn extend_batch(&mut self, header: &mut BatchHeader, bytes: &mut [u8]) -> io::Result<()> {
+        let own_delta = header.last_offset_delta;
+        while let Some((next, next_bytes)) = self.next_batch()? {
+            let is_empty = self.has_no_records(&next);
+            let last = if is_empty { next.last_offset() } else { next.base_offset.plus(-1) };
+            let delta = i32::try_from(last.since(header.base_offset)).ok();
+            let delta = delta.filter(|it| *it >= own_delta && !next.is_legacy());
+            header.last_offset_delta = delta.unwrap_or(header.last_offset_delta);
+            if delta.is_none() || !is_empty {
+                self.peeked = Some((next, next_bytes));
+                break;
+            }
+        }
+        if header.last_offset_delta != own_delta {
+            patch::set_last_offset_delta(bytes, header.last_offset_delta);
+        }
+        Ok(())
+    }
+
+    fn has_no_records(&self, header: &BatchHeader) -> bool {
+        !header.is_legacy() && (header.count == 0 || self.is_omitted(header))
     }
 
     fn find_outcomes(&mut self, live: Option<&Path>) -> io::Result<()> {
@@ -134,6 +174,9 @@ impl EntryReader {
     /// Returns the next verified batch. No checksum covers its base offset. But unlike a gap from compaction, a corrupt
     /// one makes the batch overlap the offsets before or after it.
     fn next_batch(&mut self) -> io::Result<Option<(BatchHeader, Vec<u8>)>> {
+        if let Some(batch) = self.peeked.take() {
+            return Ok(Some(batch));
+        }
         while self.next < self.entry.end {
             let Some(segment) = &mut self.current else {
                 self.open_segment()?;

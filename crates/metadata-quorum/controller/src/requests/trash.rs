@@ -10,8 +10,8 @@ use std::time::Duration;
 use config::{DELETION_PROTECTION, Layers, Overrides};
 use metadata::{ConfigResource, ResourceKind};
 use model::{
-    ErrorCode, LeaderEpoch, NodeId, PartitionIndex, RETAINING_CONFIGS, TIERED_KEY, TRASH_RETENTION_KEY,
-    TopicId, is_planted,
+    ErrorCode, LeaderEpoch, NodeId, PartitionIndex, RESTORE_REPLICATION_FACTOR, RETAINING_CONFIGS,
+    TIERED_KEY, TRASH_RETENTION_KEY, TopicId, is_planted,
 };
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use private_rpc::operations::Done;
@@ -34,8 +34,6 @@ const NOTICE: Duration = Duration::from_secs(3_600);
 const REMOTE_NOTICE: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// The records of one run of [`expire`].
 const EXPIRATIONS_MAX: usize = 1_000;
-/// The replication factor of a new topic whose origin is unknown, if there are enough brokers.
-const REPLICATION_FACTOR: usize = 3;
 
 /// Decides a restore.
 pub fn decide_restore(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Decision<Done>, ApiError> {
@@ -305,7 +303,7 @@ fn new_partition(
 ) -> Result<PartitionRecord, ApiError> {
     let is_registered = |node: &NodeId| view.image.broker(*node).is_some();
     let source = restored.map(|it| NodeId::new(it.holders[0])).filter(is_registered);
-    let wanted = former.map_or(REPLICATION_FACTOR, |(replicas, _)| replicas.len()).max(1);
+    let wanted = former.map_or(RESTORE_REPLICATION_FACTOR, |(replicas, _)| replicas.len()).max(1);
     let mut replicas: Vec<NodeId> =
         former.iter().flat_map(|(it, _)| it).map(|it| NodeId::new(*it)).filter(is_registered).collect();
     let others = active.iter().cycle().skip(position % active.len().max(1)).take(active.len());

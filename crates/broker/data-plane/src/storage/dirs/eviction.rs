@@ -161,7 +161,7 @@ impl FileSystem {
 
     /// Returns the size of the entries that are not held.
     pub fn evictable_bytes(&self, dirs: &LogDirs, trash: &BrokerTrash) -> u64 {
-        self.online(dirs).flat_map(|dir| trash.dirs[dir].entries(|it| !it.is_held)).map(|it| it.bytes).sum()
+        self.online(dirs).map(|dir| trash.dirs[dir].evictable_bytes()).sum()
     }
 
     fn take_erased_bytes(&self, trash: &BrokerTrash) -> u64 {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use disk::{Disk, MemDisk, OpenMode, write_atomically};
 use model::{Offset, TrashCause};
+use records::batch::Batches;
 
 use super::{because, last_entry, open_at, open_trash, partition, path, read, write, write_log};
 use crate::dirs::log_dir::TRASH_ENTRY_FILE;
@@ -141,7 +142,7 @@ fn an_entry_with_a_corrupt_base_offset_is_not_read() {
 }
 
 #[test]
-fn gaps_of_compaction_within_segments_are_read() {
+fn gaps_of_compaction_within_segments_are_read_and_closed() {
     let disk = write_log(|disk| {
         for file in [path(0, ".log"), path(2, ".log")] {
             write_atomically(disk, &file, &read(disk, &file)[69..]).expect("no fault");
@@ -152,6 +153,16 @@ fn gaps_of_compaction_within_segments_are_read() {
         delete_below(&mut log, &[end]);
         assert_eq!(count_batches(&trash).expect("it is intact"), expected);
     }
+    let mut reader = EntryReader::open(trash.clone(), last_entry(&trash), Some(Path::new(DIR)), Offset::ZERO)
+        .expect("it is intact");
+    let (bytes, _) = reader.read(usize::MAX).expect("no fault").expect("it has batches");
+    let offsets = Batches::new(&bytes).map(|batch| {
+        let batch = batch.expect("a complete batch");
+        batch.check_crc().expect("a valid CRC");
+        batch.header.base_offset.get()..batch.header.next_offset().get()
+    });
+    assert_eq!(offsets.collect::<Vec<_>>(), [1..3, 3..4]);
+    assert_eq!(reader.first_offset, Some(Offset::new(1)));
 }
 
 #[test]
