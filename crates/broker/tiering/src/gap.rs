@@ -23,9 +23,10 @@ pub struct LogStart {
     pub was_disabled: bool,
     /// The size of the local log.
     pub local_bytes: u64,
-    /// The timestamp of the first local record.
+    /// The timestamp of the first local record or, without one, of the active segment.
     pub first_timestamp: Option<Timestamp>,
     /// The timestamp of the batch before the local log. It may have been uploaded to another storage.
+    /// A new replica lacks it, and uses `first_timestamp` as an upper bound.
     pub last_deleted_timestamp: Option<Timestamp>,
 }
 
@@ -101,7 +102,7 @@ impl LogStart {
             // An orphan's records are older than its upload.
             let uploaded = |attempt| Timestamp::new(i64::try_from(attempt).unwrap_or(i64::MAX));
             newest.or(self.first_timestamp).is_some_and(is_old)
-                && self.last_deleted_timestamp.is_none_or(is_old)
+                && self.last_deleted_timestamp.or(self.first_timestamp).is_some_and(is_old)
                 && orphans.iter().all(|id| is_old(uploaded(id.attempt)))
         });
         if was_not_tiered || is_over_size || is_expired {
@@ -182,13 +183,17 @@ mod tests {
     #[test]
     fn retention_by_age_explains_a_gap_only_if_everything_before_the_local_log_has_expired() {
         let retention = RemoteRetention { age: Some(Duration::from_millis(100)), bytes: None };
-        assert!(continues(log_start(30), Some("0..10@800"), "10-1-850.segment", retention));
-        assert!(!continues(log_start(30), Some("0..10@800"), "10-1-950.segment", retention));
-        assert!(!continues(log_start(30), Some("0..10@950"), "", retention));
-        assert!(!continues(log_start(30), Some(""), "", retention));
-        for (time, expected) in [(850, true), (950, false)] {
-            let start = LogStart { last_deleted_timestamp: Some(Timestamp::new(time)), ..log_start(30) };
-            assert_eq!(continues(start, Some("0..10@800"), "", retention), expected);
+        let start = LogStart { last_deleted_timestamp: Some(Timestamp::new(850)), ..log_start(30) };
+        assert!(continues(start, Some("0..10@800"), "10-1-850.segment", retention));
+        assert!(!continues(start, Some("0..10@800"), "10-1-950.segment", retention));
+        assert!(!continues(start, Some("0..10@950"), "", retention));
+        assert!(!continues(start, Some(""), "", retention));
+        let (old, new) = (Some(Timestamp::new(850)), Some(Timestamp::new(950)));
+        for (last_deleted_timestamp, first_timestamp, expected) in
+            [(old, new, true), (new, old, false), (None, old, true), (None, new, false), (None, None, false)]
+        {
+            let start = LogStart { first_timestamp, last_deleted_timestamp, ..start };
+            assert_eq!(continues(start, Some("0..10@800"), "", retention), expected, "{start:?}");
         }
         assert!(continues(
             LogStart { first_timestamp: Some(Timestamp::new(800)), ..log_start(30) },

@@ -77,6 +77,13 @@ impl Log {
         u64::from(self.active_segment().size)
     }
 
+    /// Returns the largest timestamp of the active segment, or the file's modification time if it has none.
+    pub fn active_segment_timestamp(&mut self) -> Result<Timestamp, LogError> {
+        let last = self.segments.len() - 1;
+        self.load_indexes(last)?;
+        self.largest_timestamp(last)
+    }
+
     /// Returns the total size of the segments that start at or after `from`.
     pub fn bytes_from(&self, from: Offset) -> u64 {
         let segments = self.segments.iter().filter(|segment| segment.base_offset >= from);

@@ -93,6 +93,26 @@ fn records_that_expire_before_their_upload_continue_the_remote_ones_in_the_trash
 }
 
 #[test]
+fn a_leader_records_the_time_of_records_that_expire_before_their_upload() {
+    run(async {
+        let limits = [("retention.ms", "30000"), ("message.timestamp.type", "LogAppendTime")];
+        let (cluster, store, _, _) = faulty::start(&[&CONFIGS[..], &limits].concat()).await;
+        let leader = cluster.client(2).await;
+        write(&leader, 0..15).await;
+        wait_for_local_start(&leader, 9).await;
+        store.set(Fault::Hangs);
+        write(&leader, 15..20).await;
+        sleep(Duration::from_secs(70)).await;
+        wait_for_local_start(&leader, 20).await;
+        let path = Path::new("/data/t-0/last-deleted-timestamp");
+        let text = read_file(cluster.disk(2), path, 64).expect("it exists");
+        assert!(text.starts_with(b"00000000000000000020 "), "{text:?}");
+        store.set(Fault::None);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn an_expired_manifest_does_not_hide_newer_records_that_another_storage_received() {
     run(async {
         let limits = [("retention.ms", "200000"), ("message.timestamp.type", "LogAppendTime")];
@@ -114,6 +134,12 @@ fn an_expired_manifest_does_not_hide_newer_records_that_another_storage_received
         cluster.boot(2).await;
         cluster.ready(2).await;
         faulty::check_stalled(&cluster, 2, "the manifest ends at offset").await;
+        // A new replica lacks this file.
+        cluster.disk(2).remove_file(Path::new("/data/t-0/last-deleted-timestamp")).expect("it exists");
+        faulty::check_stalled(&cluster, 2, "the manifest ends at offset").await;
+        sleep(Duration::from_secs(120)).await;
+        let stalls = faulty::stalls(&cluster.client(2).await).await;
+        assert!(!stalls.contains("are stalled"), "the first local record has expired: {stalls}");
         cluster.stop_all().await;
     });
 }

@@ -62,6 +62,7 @@ pub fn retain(
     let steps =
         plane.retention_steps(partition.key, (log, &mut state.retention_plan), &retention, committed)?;
     for (start, disposal) in steps {
+        log.record_last_deleted_batch(start);
         let removed = log.delete_segments_below(start, &disposal);
         // The start may have advanced despite an error.
         let start = log.start_offset();

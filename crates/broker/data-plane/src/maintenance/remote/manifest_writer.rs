@@ -433,7 +433,7 @@ impl ManifestWriter<'_> {
             when_enabled,
             was_disabled,
             local_bytes,
-            first_timestamp: first.map(|it| it.timestamp),
+            first_timestamp: first.map(|it| it.timestamp).or_else(|| log.active_segment_timestamp().ok()),
             last_deleted_timestamp: log.last_deleted_timestamp(),
         })
     }
