@@ -34,10 +34,6 @@ impl Log {
         evidence: &Evidence,
     ) -> Result<(), LogError> {
         self.confirm_start_offset(start);
-        if self.is_leading_gap(start) {
-            let reason = &Reason::new(TrashCause::FollowedLeader, "");
-            return self.advance_start_offset(start, &Proposal::Other { is_empty: true, reason }.disposal());
-        }
         let age_ms = rules.retention.settled().age.and_then(|age| i64::try_from(age.as_millis()).ok());
         let retained_from =
             age_ms.map(|age| Timestamp::new(evidence.time.confirmed.get().saturating_sub(age).max(0)));

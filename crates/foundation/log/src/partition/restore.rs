@@ -9,6 +9,7 @@ use model::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, is_planted};
 use crate::dirs::log_dir::RESTORED_FILE;
 use crate::error::LogError;
 use crate::partition::{AppendError, Log};
+use crate::producers::ActiveProducer;
 use crate::trash::{Entry, LogTrash, Removed};
 
 /// The file holds one decimal number.
@@ -88,7 +89,7 @@ impl Log {
         if !entry.precedes_log() || end != self.start_offset || !is_consistent {
             return;
         }
-        let Some(listed) = &entry.uncommitted else { return };
+        let Some(listed) = entry.uncommitted.as_ref().filter(|it| !it.is_empty()) else { return };
         let Ok(aborted) = self.aborted_between(end, end) else { return };
         entry.outcomes.extend(aborted.iter().map(|it| (it.producer, false)));
         let Some(current) = self.uncommitted_across(end) else { return };
@@ -127,13 +128,13 @@ impl Log {
     /// Ends the open transactions of the copy of an entry, if their outcome is known. The others stay unresolved.
     pub(super) fn end_transactions(
         &mut self,
-        is_committed: impl Fn(ProducerId) -> Option<bool>,
+        is_committed: impl Fn(&ActiveProducer) -> Option<bool>,
         epoch: LeaderEpoch,
         now: Timestamp,
     ) -> Result<(), LogError> {
         let open: Vec<_> = self.producers.states().filter(|it| it.transaction_start.is_some()).collect();
         for producer in &open {
-            let Some(commit) = is_committed(producer.id) else { continue };
+            let Some(commit) = is_committed(producer) else { continue };
             let commit = commit || is_planted!(RestoreCommitsTransactions);
             self.end_inherited(producer, commit, epoch, now).map_err(|error| match error {
                 AppendError::Log(error) => error,

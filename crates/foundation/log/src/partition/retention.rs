@@ -40,7 +40,7 @@ impl Log {
 
     /// Whether the log starts at 0 and its first batch at `end`, as after compaction or in a copy of a trash entry.
     /// Deleting these offsets removes no record, so it creates no entry.
-    pub(super) fn is_leading_gap(&mut self, end: Offset) -> bool {
+    fn is_leading_gap(&mut self, end: Offset) -> bool {
         self.start_offset == Offset::ZERO
             && end > Offset::ZERO
             && matches!(self.batch_at(Offset::ZERO), Ok(Some(it)) if it.base_offset == end && !it.is_legacy_wrapper())

@@ -117,7 +117,12 @@ impl Trash {
                 .outcomes_after((entry, live), end, open)
                 .map_err(LogError::io("read the markers after", &entry.path))?;
             log.end_transactions(
-                |id| markers.get(&id).copied().or_else(|| entry.recorded_outcome(id, end)),
+                |it| {
+                    markers
+                        .get(&it.id)
+                        .copied()
+                        .or_else(|| self.proven_outcome(entry, it.id, it.transaction_start?..end))
+                },
                 epoch,
                 self.context.now(),
             )?;

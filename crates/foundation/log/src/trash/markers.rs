@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use disk::{Disk, OpenMode};
@@ -54,6 +55,25 @@ impl Trash {
             }
         }
         Ok(search.outcomes)
+    }
+
+    /// Returns the outcome that `entry` records for a transaction that is open at these `offsets`. A commit counts only
+    /// if the last entry that lists the transaction confirms it, because a log without its first snapshot omits it too.
+    pub(crate) fn proven_outcome(
+        &self,
+        entry: &Entry,
+        producer: ProducerId,
+        offsets: Range<Offset>,
+    ) -> Option<bool> {
+        let commit = entry.recorded_outcome(producer, offsets.end)?;
+        if !commit || entry.outcomes.contains_key(&producer) {
+            return Some(commit);
+        }
+        let mut earlier = self.related_entries(entry);
+        earlier.retain(|it| offsets.start < it.end && it.end < entry.end);
+        earlier.retain(|it| it.uncommitted.as_ref().is_some_and(|ids| ids.contains(&producer)));
+        let last = earlier.iter().max_by_key(|it| it.end);
+        last.is_none_or(|it| it.outcomes.get(&producer) == Some(&true)).then_some(true)
     }
 }
 

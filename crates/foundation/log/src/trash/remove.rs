@@ -68,6 +68,10 @@ pub(crate) fn retire_segment(
     for path in segment.paths(dir) {
         let mut to = path.clone().into_os_string();
         to.push(DELETED_SUFFIX);
+        // After a restore, both names may be hard links to one file. A rename would then succeed and leave both.
+        if disk.exists(Path::new(&to))? {
+            ignore_missing(disk.remove_file(Path::new(&to)))?;
+        }
         match disk.rename(&path, Path::new(&to)) {
             Ok(()) => retired.push(Retired { path: to.into(), is_log: false }),
             missing => ignore_missing(missing)?,
@@ -133,4 +137,22 @@ pub(super) fn log(disk: &dyn Disk, dir: &Path, log_dirs: &[PathBuf]) -> io::Resu
 
 fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     result.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests {
+    use disk::RealDisk;
+
+    use super::*;
+
+    #[test]
+    fn a_restored_segment_is_retired_while_its_deleted_file_still_exists() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let segment = LogSegment::new(model::Offset::ZERO, 0);
+        let path = segment.path(dir.path());
+        disk::write_atomically(&RealDisk, &path, b"x").expect("no fault");
+        RealDisk.link(&path, &path.with_extension("log.deleted")).expect("no fault");
+        retire_segment(&RealDisk, dir.path(), &segment, &Clearance(())).expect("no fault");
+        assert!(!path.exists());
+    }
 }

@@ -309,7 +309,7 @@ mod tests {
     use crate::faults::FaultKind;
     use crate::maintenance::cleaner::{LogCleaner, wait_for_threshold};
     use crate::tests::compacted::{append_tombstones, compaction_configs};
-    use crate::tests::{Harness, TOPIC, disk, partition, run, topic};
+    use crate::tests::{Harness, TOPIC, change_leader, disk, partition, run, topic};
 
     /// Starts a pass over the first `count` segments at the time `now`, as if every replica had their tombstones.
     fn begin_segments(replica: &Partition, count: usize, now: Timestamp) -> CleanerPass {
@@ -403,6 +403,41 @@ mod tests {
             }
             cleaner.finish_pass(&replica, PassOutcome::Aborted).await;
             assert!(!is_reported());
+        });
+    }
+
+    #[test]
+    fn the_cleaner_task_ends_the_backoff_of_a_postponed_pass_at_the_eviction_threshold() {
+        run(async {
+            let disk = disk();
+            let mut harness = Harness::open(&disk, true).await;
+            let (replica, _) = enable_compaction(&mut harness).await;
+            // The pass needs about 10 kB.
+            for _ in 0..50 {
+                append_tombstones(replica.write().log.as_mut().expect("it is online"));
+            }
+            // As the only member of the ISR, a new leader commits these records.
+            harness.apply_records(vec![change_leader(TOPIC, 0, -1)]).await;
+            let change = PartitionChangeRecord {
+                partition_id: 0,
+                topic_id: TOPIC,
+                leader: 1,
+                isr: Some(vec![1]),
+                ..PartitionChangeRecord::default()
+            };
+            harness.apply_records(vec![change.into()]).await;
+            // Both waits together are shorter than the backoff.
+            for (path, free, seconds, is_postponed) in
+                [("/a/first", 105_000, 40, true), ("/a/second", 90_000, 10, false)]
+            {
+                let filler =
+                    vec![0; usize::try_from(1_000_000 - free - disk.used_bytes()).expect("it is small")];
+                disk::write_atomically(&disk, std::path::Path::new(path), &filler).expect("no fault");
+                disk.set_capacity(Some(1_000_000));
+                harness.data.plane.dirs.space.measure(&disk);
+                tokio::time::sleep(Duration::from_secs(seconds)).await;
+                assert_eq!(replica.peek().faults.is_compaction_postponed, is_postponed, "{free}");
+            }
         });
     }
 

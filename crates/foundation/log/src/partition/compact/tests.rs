@@ -6,6 +6,7 @@
 //! prefixed with its offset, `[4-6]` is an empty batch, and `~` marks a delete horizon.
 
 mod crashes;
+mod restores;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,5 +1,7 @@
 //! Tests that restored transactions keep their outcome if the log's indexes and snapshots no longer have them.
 
+use std::sync::Arc;
+
 use disk::{Disk, MemDisk, OpenMode};
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TrashCause};
 use records::batch::{BatchBuilder, BatchProducer, EndMarker, NewRecord};
@@ -8,6 +10,7 @@ use super::{because, last_entry, log_with_trash, open_at, open_trash, path, rest
 use crate::partition::Log;
 use crate::segment::{LOG_SUFFIX, SNAPSHOT_SUFFIX};
 use crate::testing::erase;
+use crate::trash::Trash;
 
 /// Writes segment 0 with a batch each of the producers 0 and 1, and segment 2 with the abort marker of producer 0.
 fn write_transactions(log: &mut Log) {
@@ -31,15 +34,43 @@ fn write_marker(log: &mut Log, offset: i64, producer: i64, commit: bool) {
     log.append_as_follower(&bytes, now).expect("no fault");
 }
 
-#[test]
-fn transactions_return_in_place_after_the_producer_snapshot_was_lost() {
+/// Deletes segment 0 of `write_transactions`, and reopens the log without the snapshot that has its transactions.
+fn open_without_first_snapshot() -> (Log, Arc<Trash>) {
     let disk = MemDisk::new();
     let (mut log, _trash) = log_with_trash(&disk, 1_000);
     write_transactions(&mut log);
     log.advance_start_offset(Offset::new(2), &because(TrashCause::RecordsDeleted)).expect("no fault");
     log.flush().expect("no fault");
     disk.remove_file(&path(2, SNAPSHOT_SUFFIX)).expect("it exists");
-    let (mut log, trash) = open_at(&disk, 2).expect("no fault");
+    open_at(&disk, 2).expect("no fault")
+}
+
+#[test]
+fn a_copy_does_not_commit_a_transaction_that_the_log_has_forgotten() {
+    let (mut log, trash) = open_without_first_snapshot();
+    log.roll(log.end_offset()).expect("no fault");
+    write_marker(&mut log, 3, 7, true);
+    write_marker(&mut log, 6, 1, false);
+    for start in [3, 4].map(Offset::new) {
+        log.advance_start_offset(start, &because(TrashCause::RecordsDeleted)).expect("no fault");
+    }
+    let copy = restore_as_new(&trash, &last_entry(&trash), 0).expect("no fault");
+    assert_eq!(copy.producers().first_open_transaction(), Some(Offset::new(1)));
+}
+
+#[test]
+fn a_copy_rebuilds_an_index_that_lacks_an_aborted_transaction() {
+    let (mut log, trash) = open_without_first_snapshot();
+    log.roll(log.end_offset()).expect("no fault");
+    write_marker(&mut log, 3, 1, true);
+    assert!(log.aborted_between(Offset::new(2), Offset::new(4)).expect("no fault").is_empty());
+    log.delete_segments_below(Offset::new(4), &because(TrashCause::RecordsDeleted)).expect("no fault");
+    assert_outcomes(&mut restore_as_new(&trash, &last_entry(&trash), 0).expect("no fault"), true);
+}
+
+#[test]
+fn transactions_return_in_place_after_the_producer_snapshot_was_lost() {
+    let (mut log, trash) = open_without_first_snapshot();
     let mut entry = last_entry(&trash);
     log.update_outcomes(&mut entry);
     assert_eq!([0, 1].map(|id| entry.recorded_outcome(ProducerId::new(id), entry.end)), [Some(false), None]);
