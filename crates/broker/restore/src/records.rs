@@ -4,8 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Image, PartitionRegistration};
-use model::{NodeId, PartitionIndex, RESTORE_REPLICATION_FACTOR, TRANSACTIONS_TOPIC, TrashCause};
-use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
+use model::{NodeId, PartitionIndex, TRANSACTIONS_TOPIC, TrashCause};
+use private_rpc::diagnosis::{
+    RESTORE_REPLICATION_FACTOR, RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery,
+};
 
 use crate::{RestoreError, check_upgraded, from_entry, some_of, tiered, unused_name};
 

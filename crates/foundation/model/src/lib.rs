@@ -41,5 +41,5 @@ pub use numbers::{
 pub use partitioning::{java_hash, partition_for};
 pub use tiered::{TIERED_KEY, enables_tiering};
 pub use time::{Millis, Timestamp};
-pub use trash::{RESTORE_REPLICATION_FACTOR, RETAINING_CONFIGS, TRASH_RETENTION_KEY, TrashCause};
+pub use trash::{RETAINING_CONFIGS, TRASH_RETENTION_KEY, TrashCause};
 pub use uuid::{DirectoryId, IncarnationId, TopicId, Uuid, UuidError};

@@ -4,8 +4,6 @@ use std::fmt;
 
 /// The broker config for the time that entries stay in the trash.
 pub const TRASH_RETENTION_KEY: &str = "log.trash.retention.ms";
-/// The replication factor of a restored topic whose former replicas are unknown, if there are enough brokers.
-pub const RESTORE_REPLICATION_FACTOR: usize = 3;
 /// The configs of a new topic with restored records, under which nothing removes them.
 pub const RETAINING_CONFIGS: [(&str, &str); 3] =
     [("cleanup.policy", "delete"), ("retention.bytes", "-1"), ("retention.ms", "-1")];

@@ -10,6 +10,8 @@ include!("generated/diagnosis.rs");
 
 /// The names of [`LogLine::level`], most severe first.
 pub const LOG_LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
+/// The replication factor of a restored topic whose former replicas are unknown, if there are enough brokers.
+pub const RESTORE_REPLICATION_FACTOR: usize = 3;
 
 /// The values of [`MirrorReport::kind`].
 pub mod report_kind {

@@ -10,10 +10,10 @@ use std::time::Duration;
 use config::{DELETION_PROTECTION, Layers, Overrides};
 use metadata::{ConfigResource, ResourceKind};
 use model::{
-    ErrorCode, LeaderEpoch, NodeId, PartitionIndex, RESTORE_REPLICATION_FACTOR, RETAINING_CONFIGS,
-    TIERED_KEY, TRASH_RETENTION_KEY, TopicId, is_planted,
+    ErrorCode, LeaderEpoch, NodeId, PartitionIndex, RETAINING_CONFIGS, TIERED_KEY, TRASH_RETENTION_KEY,
+    TopicId, is_planted,
 };
-use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
+use private_rpc::diagnosis::{RESTORE_REPLICATION_FACTOR, RestorePlan, RestoredPartition, TrashQuery};
 use private_rpc::operations::Done;
 use record_schemas::metadata::{
     ConfigRecord, DeletedPartition, DeletedTopic, MetadataRecord, PartitionChangeRecord, PartitionRecord,

@@ -184,8 +184,9 @@ impl Scenario {
             12 => self.reopen(),
             13 => self.restore_copy(&format!("copy{step}")),
             14 => {
-                let start = self.choose_entry().map_or(Offset::ZERO, |it| it.start);
-                self.restore_in_place(start);
+                // Another replica's entry may start within one of these.
+                let start = self.rng.i64(0..=self.log.start_offset().get());
+                self.restore_in_place(Offset::new(start));
             }
             _ => self.produce(producer),
         }
