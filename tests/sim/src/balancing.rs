@@ -79,12 +79,11 @@ impl Balancing {
         self.checking.abort();
     }
 
-    /// A manual reassignment pauses the balancer, and one that involves the lost broker never ends.
+    /// The balancer leaves a manual reassignment alone, and one that involves the lost broker never ends.
     async fn await_repair(&self, lost: NodeId) {
         let is_manual = |it: &PartitionRegistration| it.is_reassigning() && it.running_move().is_none();
-        let is_paused = || self.find(&is_manual).is_some();
         let is_lacking =
-            |it: &PartitionRegistration| it.leader.is_some() && it.replicas.contains(&lost) && !is_paused();
+            |it: &PartitionRegistration| it.leader.is_some() && it.replicas.contains(&lost) && !is_manual(it);
         self.await_none(&format!("still has a replica on the lost node {lost}"), is_lacking).await;
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The goals, in order of priority:
 //!
-//! 1. No replica is on a broker that is gone ([`repair`]).
+//! 1. No replica is on a broker that is gone, or in a failed log directory ([`repair`]).
 //! 2. The replicas of a partition span as many racks as possible ([`repair`]).
 //! 3. Disks are below the threshold ([`relief`]).
 //! 4. Busy topics are spread ([`topics`]), and brokers have similar loads ([`evenness`]).
@@ -42,7 +42,7 @@ const ROUNDS_MAX: usize = 8;
 /// Returns the moves that bring `cluster` closest to the goals. The result is deterministic.
 pub fn plan(cluster: &LoadedCluster, policy: &Policy) -> BalancePlan {
     let mut planner = Planner::new(cluster, policy);
-    repair::replace_gone_replicas(&mut planner);
+    repair::replace_lost_replicas(&mut planner);
     repair::spread_over_racks(&mut planner);
     relief::relieve_disks(&mut planner);
     // The right balance depends on whether a broker returns.

@@ -11,10 +11,12 @@
 //! Invariants:
 //!
 //! - A move replaces one replica, in the record that adds the new one to the ISR. It never makes the ISR smaller.
+//! - A repair replaces only a replica that is outside of the ISR.
 //! - A move starts only from a plan that is newer than the last change of a broker or a setting, and that was made after
 //!   all moves of earlier plans had started. Otherwise two plans could use the same disk space.
 
 mod assess;
+mod exclusions;
 mod explain;
 mod moves;
 mod pause;
@@ -30,11 +32,12 @@ use std::time::Duration;
 use config::{BalancerConfig, BalancerMode, Layers};
 use metadata::{ConfigResource, Image, MetadataDelta, PartitionRegistration, ResourceKind};
 use model::{Millis, NodeId, Offset, is_planted};
-use private_rpc::diagnosis::BalancerStatus;
+use private_rpc::diagnosis::{BalancerProblem, BalancerStatus};
 use reassignment::automatic::Goal;
 use record_schemas::metadata::{BalancerMove, ChangeCause, MetadataRecord, MoveKind};
 
 pub use self::assess::{Assessment, LoadReports, assess};
+use self::exclusions::Exclusion;
 use self::moves::Cancellation;
 pub use self::presence::BrokerPresence;
 pub use self::survey::Snapshot;
@@ -48,6 +51,8 @@ use crate::view::{ControllerView, TopicIdPartition};
 const LEADER_MOVES_MAX: u64 = 200;
 /// The time that a leader gets to replicate the records that it acknowledged before it learned of a move.
 const HANDOVER_DELAY: Duration = Duration::from_millis(500);
+/// The number of windows after which a move to an unstable broker is canceled. A single restart takes less than two.
+const UNSTABLE_WINDOWS: u32 = 3;
 
 /// The balancer's state during one term of a controller.
 pub struct Balancer {
@@ -71,12 +76,14 @@ pub struct MoveCounts {
     pub canceled: u64,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct RunningMove {
     /// The offset of its record, or `None` if that is from an earlier term.
     offset: Option<Offset>,
     /// The time since which the leader is known to have replayed it.
     known_since: Option<Millis>,
+    /// The time since which the target has not been stable.
+    unstable_since: Option<Millis>,
 }
 
 /// The numbers of running copies to and from each broker, and of moving leaderships.
@@ -90,7 +97,7 @@ struct Slots {
 impl Balancer {
     /// Creates the balancer of a new term, which adopts the running moves.
     pub fn new(image: &Image, settings: &ControllerSettings, next_offset: Offset) -> Self {
-        let adopted = RunningMove { offset: None, known_since: None };
+        let adopted = RunningMove::default();
         let running = image.topics().flat_map(|topic| {
             let moving = topic.partitions().filter(|(_, partition)| partition.running_move().is_some());
             moving.map(|(index, _)| ((topic.id, index), adopted))
@@ -178,6 +185,7 @@ impl Balancer {
     /// Completes and cancels running moves, and starts further ones. The work depends only on the numbers of brokers and moves.
     pub fn advance(&mut self, view: &ControllerView<'_>, presence: &BrokerPresence) -> Decision<()> {
         let (mut records, mut slots) = (Vec::new(), Slots::default());
+        let stable = self.stable_brokers(view, presence);
         for (key, mut state) in std::mem::take(&mut self.running) {
             let Some(partition) = view.image.partition(key.0, key.1) else { continue };
             let Some(running) = partition.running_move() else { continue };
@@ -185,7 +193,15 @@ impl Balancer {
             // It is not known whether the leader has seen the move. The next plan repeats it.
             let interrupted =
                 (is_leader_move && state.offset.is_none()).then(|| "the controller failed over".to_owned());
-            let reason = self.cancel_reason(view, presence, key, partition, running).or(interrupted);
+            let to = NodeId::new(running.to);
+            state.unstable_since =
+                (!stable.contains(&to)).then_some(state.unstable_since.unwrap_or(view.now));
+            let overdue = state
+                .unstable_since
+                .filter(|it| view.now.since(*it) >= self.config.window * UNSTABLE_WINDOWS);
+            let unstable = overdue.map(|_| format!("broker {to} keeps restarting, or is excluded"));
+            let reason =
+                self.cancel_reason(view, presence, key, partition, running).or(interrupted).or(unstable);
             let reported = self.assessment.as_ref().and_then(|it| it.failed.get(&key));
             let reported = reported.filter(|(time, _)| *time == running.time).map(|(_, it)| it.clone());
             if let Some(cause) = reason.map(|reason| Cancellation { reason, has_failed: false }).or(reported)
@@ -203,8 +219,12 @@ impl Balancer {
             self.running.insert(key, state);
         }
         let may_move = self.config.mode == BalancerMode::Automatic || is_planted!(MoveIgnoresMode);
-        if may_move && self.is_current() && self.pause(view, presence).is_none() {
-            self.start_moves(view, slots, &mut records);
+        if may_move && self.is_current() && self.may_repair(view) {
+            let may_balance = self.pause(view, presence).is_none();
+            let is_allowed = |it: &BalancerMove| {
+                (may_balance || it.goal == BalancerMove::REPAIR_GOAL) && stable.contains(&NodeId::new(it.to))
+            };
+            self.start_moves(view, slots, is_allowed, &mut records);
         }
         Decision::new(records, ()).divisible()
     }
@@ -227,6 +247,11 @@ impl Balancer {
             None => BalancerStatus { running_moves: self.running.len() as i32, ..BalancerStatus::default() },
         };
         status.pause = self.pause(view, presence).filter(|_| mode != BalancerMode::Off).unwrap_or_default();
+        if mode == BalancerMode::Automatic && !status.pause.is_empty() && self.is_repairing(view, presence) {
+            let message = format!("only repairs start: {}", std::mem::take(&mut status.pause));
+            let fix = "none is needed for the repairs".to_owned();
+            status.problems.push(BalancerProblem { is_urgent: false, message, fix });
+        }
         let has_moves = status.running_moves + status.copies + status.leader_moves > 0;
         let state = match mode {
             BalancerMode::Off => "off",
@@ -240,9 +265,35 @@ impl Balancer {
         BalancerStatus { mode: mode.name().to_owned(), state: state.to_owned(), ..status }
     }
 
+    /// Returns the brokers to which a copy may start: they have been up for a window, and no exclusion forbids it.
+    fn stable_brokers(&self, view: &ControllerView<'_>, presence: &BrokerPresence) -> BTreeSet<NodeId> {
+        let is_stable = |node: &NodeId| {
+            let exclusion = self.assessment.as_ref().and_then(|it| it.exclusions.get(node));
+            view.is_active(*node)
+                && presence.unchanged_for(*node, view.now) >= self.config.window
+                && exclusion.is_none_or(Exclusion::allows_repairs)
+        };
+        view.image.brokers().map(|it| it.id).filter(is_stable).collect()
+    }
+
+    /// Whether repairs may start. Their throttle depends on the measured traffic.
+    fn may_repair(&self, view: &ControllerView<'_>) -> bool {
+        self.assessment.as_ref().is_some_and(|it| {
+            it.samples == SAMPLES && pause::of_all_moves(view, &self.config, it, self.manual_at).is_none()
+        })
+    }
+
+    fn is_repairing(&self, view: &ControllerView<'_>, presence: &BrokerPresence) -> bool {
+        let stable = self.stable_brokers(view, presence);
+        self.may_repair(view)
+            && self.assessment.as_ref().is_some_and(|it| !it.repair_targets.is_disjoint(&stable))
+    }
+
+    /// Returns the reason why no move starts, except possibly repairs.
     fn pause(&self, view: &ControllerView<'_>, presence: &BrokerPresence) -> Option<String> {
         match &self.assessment {
-            Some(assessment) => pause::reason(view, presence, &self.config, assessment, self.manual_at),
+            Some(it) => pause::of_all_moves(view, &self.config, it, self.manual_at)
+                .or_else(|| pause::of_balancing(view, presence, &self.config, it)),
             None => Some("the brokers have not reported their load yet".to_owned()),
         }
     }
@@ -265,6 +316,11 @@ impl Balancer {
             && (is_leader_move || presence.unchanged_for(to, view.now) >= config.window)
         {
             Some(format!("broker {to} is down"))
+        } else if running.goal == BalancerMove::REPAIR_GOAL
+            && partition.isr.contains(&NodeId::new(running.from))
+        {
+            // The copy of a repair is not checked for gaps, so it must not replace an intact replica.
+            Some(format!("the replica on broker {} is in sync again", running.from))
         } else {
             (is_leader_move && !partition.isr.contains(&to)).then(|| format!("broker {to} left the ISR"))
         }
@@ -275,13 +331,15 @@ impl Balancer {
         &mut self,
         view: &ControllerView<'_>,
         mut slots: Slots,
+        is_allowed: impl Fn(&BalancerMove) -> bool,
         records: &mut Vec<MetadataRecord>,
     ) {
         let Some(assessment) = &mut self.assessment else { return };
         let (mut waiting, mut dropped) = (BTreeSet::new(), BTreeSet::new());
         assessment.queue.retain(|(key, planned)| {
             let is_leader_move = planned.kind() == Some(MoveKind::Leader);
-            if self.running.contains_key(key)
+            if !is_allowed(planned)
+                || self.running.contains_key(key)
                 || waiting.contains(key)
                 || is_leader_move && !waiting.is_empty()
             {
@@ -301,7 +359,7 @@ impl Balancer {
             }
             let offset = Some(view.next_offset.plus(records.len() as i64));
             records.push(moves::start(view, *key, planned, &self.config));
-            self.running.insert(*key, RunningMove { offset, known_since: None });
+            self.running.insert(*key, RunningMove { offset, ..RunningMove::default() });
             let goal = Goal::from_code(planned.goal).expect("the plan has this release's goals");
             *self.counts.started.entry(goal.name()).or_default() += 1;
             false

@@ -6,13 +6,16 @@ use std::time::Duration;
 use disk::{Corruption, Disk, MemDisk};
 use tokio::time::sleep;
 
+use crate::support::mounted::MOUNT;
 use crate::support::records::{
     batch, configure, create_on, fetch, leader, leader_and_isr, produce, wait_for_isr,
 };
-use crate::support::{Cluster, run, trash};
+use crate::support::{Cluster, format_dir, run, trash};
 
 const CONFIG: &str =
     "balancer.window.ms=3000\nbalancer.excluded.topics=fixed*\nleader.imbalance.check.interval.seconds=1\n";
+const REPAIRING: &str =
+    "balancer.mode=automatic\nbalancer.window.ms=12000\nbalancer.broker.timeout.ms=15000\n";
 const BROKER: i8 = 4;
 const TOPIC: i8 = 2;
 
@@ -111,5 +114,51 @@ fn only_a_difference_that_takes_effect_pauses_the_balancer() {
         assert_eq!(balance(&cluster).await, "2 [2]");
         configure(&client, BROKER, "", "message.max.bytes", "2000000").await;
         assert_eq!(balance(&cluster).await, "1 [1]");
+    });
+}
+
+/// Creates `t` with one record on nodes 2 and 3.
+async fn create_replicated(cluster: &Cluster) {
+    let client = cluster.client(2).await;
+    create_on(&client, "t", &[2, 3], &[]).await;
+    wait_for_isr(&client, "t", "2 [2, 3]").await;
+    assert_eq!(produce(&client, "t", -1, batch(&["record"], None)).await, Ok(0));
+}
+
+async fn restart(cluster: &mut Cluster, id: i32) {
+    cluster.stop(id).await;
+    cluster.boot(id).await;
+    cluster.ready(id).await;
+}
+
+#[test]
+fn a_lost_broker_is_replaced_while_another_keeps_restarting() {
+    run(async {
+        let mut cluster = Cluster::start_configured(1, 4, REPAIRING).await;
+        create_replicated(&cluster).await;
+        cluster.stop(3).await;
+        for _ in 0..10 {
+            restart(&mut cluster, 4).await;
+            sleep(Duration::from_secs(4)).await;
+        }
+        assert_eq!(leader_and_isr(&cluster.client(2).await, "t").await, "2 [1, 2]");
+    });
+}
+
+#[test]
+fn a_replica_in_a_failed_log_directory_is_replaced() {
+    run(async {
+        let mut cluster = Cluster::start_configured(1, 3, REPAIRING).await;
+        // The mounted disk can fail while the one with the metadata log works.
+        format_dir(&cluster.shared, 3, MOUNT, 20);
+        cluster.extra = format!("{REPAIRING}log.dirs=/data,{MOUNT}\ncordoned.log.dirs=/data\n").leak();
+        restart(&mut cluster, 3).await;
+        create_replicated(&cluster).await;
+        sleep(Duration::from_secs(2)).await;
+        cluster.shared.fail_after(0);
+        let client = cluster.client(2).await;
+        assert_eq!(produce(&client, "t", 1, batch(&["record"], None)).await, Ok(1));
+        sleep(Duration::from_secs(30)).await;
+        wait_for_isr(&client, "t", "2 [1, 2]").await;
     });
 }

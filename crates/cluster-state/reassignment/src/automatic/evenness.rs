@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::bands::{Band, Bands};
 use super::input::Mobility;
-use super::output::{BrokerLoads, Goal, Reason, UnmetGoal};
+use super::output::{BrokerLoads, Goal, Obstacle, Reason, UnmetGoal};
 use super::planner::{BrokerPair, Planner};
 use super::topics::TopicCaps;
 use crate::assignment::{BrokerIdx, CountScope, PartitionIdx, ReplicaRole};
@@ -66,11 +66,39 @@ pub fn report_uneven(planner: &mut Planner<'_>) {
         {
             let reason =
                 Reason { goal, source: load(highest), target: load(lowest), reference: band.average };
-            planner
-                .unmet
-                .push(UnmetGoal::Uneven([highest, lowest].map(|it| planner.assignment.node(it)), reason));
+            let obstacle = commonest_obstacle(planner, goal, (highest, lowest));
+            let nodes = [highest, lowest].map(|it| planner.assignment.node(it));
+            planner.unmet.push(UnmetGoal::Uneven(nodes, reason, obstacle));
         }
     }
+}
+
+/// Returns the rule that keeps the largest part of a load from moving between two brokers.
+fn commonest_obstacle(planner: &Planner<'_>, goal: Goal, pair @ (from, to): BrokerPair) -> Obstacle {
+    let role = if Goal::LOADS[..3].contains(&goal) { ReplicaRole::Replica } else { ReplicaRole::Leader };
+    let (assignment, limit) = (&planner.assignment, planner.policy.disk_comfortable());
+    let mut blocked: BTreeMap<Obstacle, f64> = BTreeMap::new();
+    for index in assignment.partitions_of(from, role, CountScope::All) {
+        let is_shared = assignment.partition(index).replicas.contains(&to);
+        let obstacle = match planner.mobility(index) {
+            // It adds the same load to both brokers.
+            _ if is_shared && role == ReplicaRole::Replica => continue,
+            Mobility::Moving => Obstacle::Moving,
+            Mobility::Excluded => Obstacle::Excluded,
+            Mobility::NoSource => Obstacle::NoSource,
+            Mobility::OtherSettings => Obstacle::OtherSettings,
+            Mobility::Repair | Mobility::Relief => Obstacle::Unhealthy,
+            Mobility::Local => Obstacle::MinIsr,
+            Mobility::Free if is_shared => Obstacle::NoGain,
+            Mobility::Free if role == ReplicaRole::Leader => Obstacle::NoFollower,
+            Mobility::Free if !assignment.can_move(index, pair) => Obstacle::Racks,
+            Mobility::Free if !planner.may_copy(index, pair) => Obstacle::RecentlyLeft,
+            Mobility::Free if planner.disk_for(index, to, limit).is_none() => Obstacle::NoSpace,
+            Mobility::Free => Obstacle::NoGain,
+        };
+        *blocked.entry(obstacle).or_default() += planner.moved_load(index, role, from).get(goal);
+    }
+    blocked.into_iter().max_by(|one, other| one.1.total_cmp(&other.1)).map_or(Obstacle::NoGain, |it| it.0)
 }
 
 impl<'p, 'a> Search<'p, 'a> {

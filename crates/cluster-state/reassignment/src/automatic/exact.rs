@@ -66,6 +66,6 @@ fn idle_cluster(layout: &ClusterLayout) -> LoadedCluster {
         layout: layout.clone(),
         loads: loads.collect(),
         disks: disks.collect(),
-        gone: BTreeSet::new(),
+        ..LoadedCluster::default()
     }
 }

@@ -19,6 +19,10 @@ pub struct LoadedCluster {
     pub disks: Vec<DiskLoad>,
     /// The brokers that have been down for so long that their replicas must be replaced.
     pub gone: BTreeSet<NodeId>,
+    /// The replicas in failed log directories that must be replaced: the partition's position in the layout, and the broker.
+    pub failed_replicas: BTreeSet<(usize, NodeId)>,
+    /// The brokers that get a repair if and only if no other can, whatever their state in the layout.
+    pub last_resort: BTreeSet<NodeId>,
 }
 
 /// The traffic of a partition, and the restrictions on moving it.
@@ -43,6 +47,8 @@ pub enum Mobility {
     Excluded,
     /// None: it has no leader, or the leader's log is damaged.
     NoSource,
+    /// None: all its brokers have other settings than the possible targets.
+    OtherSettings,
     /// Only a repair. A follower's log is damaged, so a move could delete a good copy.
     Repair,
     /// Also a move between the disks of a broker. It has fewer replicas than its minimum ISR.

@@ -10,7 +10,7 @@ use super::disks::DiskLoad;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(i8)]
 pub enum Goal {
-    /// Replace a replica on a broker that is gone.
+    /// Replace a replica on a broker that is gone, or in a failed log directory.
     Repair = 1,
     /// Place the replicas of a partition in different racks.
     Racks = 2,
@@ -96,7 +96,7 @@ pub struct Reason {
 /// A goal that a plan does not reach.
 #[derive(Clone, Debug, PartialEq)]
 pub enum UnmetGoal {
-    /// Partitions keep a replica on a broker that is gone, or too many in one rack.
+    /// Partitions keep a lost replica, or too many in one rack.
     Partitions {
         /// [`Goal::Repair`] or [`Goal::Racks`].
         goal: Goal,
@@ -111,8 +111,8 @@ pub enum UnmetGoal {
     MissingRack(NodeId),
     /// The disk with this index stays above the threshold.
     Disk(usize),
-    /// The brokers with the highest and the lowest load stay too far apart.
-    Uneven([NodeId; 2], Reason),
+    /// The brokers with the highest and the lowest load stay too far apart, mostly because of this obstacle.
+    Uneven([NodeId; 2], Reason, Obstacle),
 }
 
 /// The reason why a partition does not move.
@@ -122,10 +122,26 @@ pub enum Obstacle {
     Excluded,
     /// It has no leader with a complete log.
     NoSource,
+    /// All its brokers have other settings than the possible targets.
+    OtherSettings,
     /// All brokers that accept replicas have one already.
     NoBroker,
     /// The brokers that could take it lack the disk space.
     NoSpace,
+    /// It is being moved already.
+    Moving,
+    /// It is under-replicated or has a damaged log, or its last copy failed.
+    Unhealthy,
+    /// It has fewer replicas than its minimum ISR.
+    MinIsr,
+    /// It would be in fewer racks.
+    Racks,
+    /// It left the target recently.
+    RecentlyLeft,
+    /// The target has no replica that could lead it.
+    NoFollower,
+    /// The move is allowed, but would not make the loads more even.
+    NoGain,
 }
 
 impl Goal {

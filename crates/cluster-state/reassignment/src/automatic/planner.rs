@@ -152,8 +152,19 @@ impl<'a> Planner<'a> {
         from: BrokerIdx,
         disk: impl Fn(BrokerIdx) -> Option<usize>,
     ) -> Option<(BrokerIdx, usize)> {
+        self.best_target_among(&self.pool, index, from, disk)
+    }
+
+    /// Like [`Self::best_target`], for other `brokers` than the pool.
+    pub fn best_target_among(
+        &self,
+        brokers: &[BrokerIdx],
+        index: PartitionIdx,
+        from: BrokerIdx,
+        disk: impl Fn(BrokerIdx) -> Option<usize>,
+    ) -> Option<(BrokerIdx, usize)> {
         let (assignment, planned) = (&self.assignment, self.assignment.partition(index));
-        let free = self.pool.iter().copied().filter(|broker| !planned.replicas.contains(broker));
+        let free = brokers.iter().copied().filter(|broker| !planned.replicas.contains(broker));
         free.filter_map(|broker| Some((broker, disk(broker)?))).min_by_key(|&(broker, _)| {
             (
                 assignment.replicas_in_rack(index, broker, Some(from)),
@@ -183,7 +194,12 @@ impl<'a> Planner<'a> {
         let is_leading = |it: &&BrokerIdx| Some(self.assignment.node(**it)) == planned.original.leader;
         let leader =
             planned.replicas.iter().find(is_leading).copied().filter(|_| planned.replicas[0] == from);
-        self.assignment.replace_replica(index, pair);
+        assert!(
+            self.assignment.accepts_replicas(to) || reason.goal == Goal::Repair,
+            "the target accepts no replicas"
+        );
+        let replicas = planned.replicas.iter().map(|&it| if it == from { to } else { it }).collect();
+        self.assignment.set_replicas(index, replicas);
         if let Some(leader) = leader.filter(|&it| it != from && self.assignment.accepts_replicas(it)) {
             self.assignment.replace_replica(index, (to, leader));
         }

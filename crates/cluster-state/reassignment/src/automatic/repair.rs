@@ -1,4 +1,4 @@
-//! Replaces the replicas of brokers that are gone, and those that share a rack although another one is free.
+//! Replaces lost replicas, and those that share a rack although another one is free.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,23 +13,40 @@ type Blocked = BTreeMap<Obstacle, BTreeSet<PartitionIdx>>;
 
 /// Plans the repairs. Partitions with the fewest in-sync replicas come first, and then the largest, so that small ones
 /// fill the gaps.
-pub fn replace_gone_replicas(planner: &mut Planner<'_>) {
+pub fn replace_lost_replicas(planner: &mut Planner<'_>) {
     let (assignment, mut blocked) = (&planner.assignment, Blocked::new());
     let brokers = (0..planner.loads.len()).map(BrokerIdx);
-    let gone = brokers.filter(|&broker| planner.cluster.gone.contains(&assignment.node(broker)));
-    let mut lost = Vec::from_iter(gone.flat_map(|broker| {
-        assignment.partitions_of(broker, ReplicaRole::Replica, CountScope::All).map(move |it| (it, broker))
-    }));
+    let cluster = planner.cluster;
+    let is_last_resort = |broker: &BrokerIdx| cluster.last_resort.contains(&assignment.node(*broker));
+    let targets = [
+        Vec::from_iter(planner.pool.iter().copied().filter(|it| !is_last_resort(it))),
+        Vec::from_iter(brokers.clone().filter(is_last_resort)),
+    ];
+    let mut lost = Vec::new();
+    for broker in brokers {
+        let node = assignment.node(broker);
+        let is_lost = |it: &PartitionIdx| {
+            cluster.gone.contains(&node) || cluster.failed_replicas.contains(&(it.0, node))
+        };
+        let partitions = assignment.partitions_of(broker, ReplicaRole::Replica, CountScope::All);
+        lost.extend(partitions.filter(is_lost).map(|it| (it, broker)));
+    }
     lost.sort_by_key(|&(index, _)| {
         (assignment.partition(index).original.isr.len(), Reverse(planner.bytes(index)))
     });
     for (index, from) in lost {
-        let fits = |to| planner.disk_for(index, to, planner.policy.disk_limit());
+        let fits = |to| {
+            planner
+                .disk_for(index, to, planner.policy.disk_limit())
+                .filter(|_| !planner.is_original(index, to))
+        };
+        let target = targets.iter().find_map(|it| planner.best_target_among(it, index, from, fits));
         let obstacle = match planner.mobility(index) {
             Mobility::Moving => continue,
             Mobility::Excluded => Obstacle::Excluded,
             Mobility::NoSource => Obstacle::NoSource,
-            _ if let Some((to, disk)) = planner.best_target(index, from, fits) => {
+            Mobility::OtherSettings => Obstacle::OtherSettings,
+            _ if let Some((to, disk)) = target => {
                 planner.copy(index, (from, to), disk, Reason::of(Goal::Repair));
                 continue;
             }

@@ -13,9 +13,10 @@ use reassignment::automatic::{
 use reassignment::{BrokerAvailability, BrokerLayout};
 use record_schemas::metadata::{BalancerMove, MoveKind};
 
+use super::exclusions::Exclusion;
 use super::explain;
 use super::moves::Cancellation;
-use super::survey::{Snapshot, Survey};
+use super::survey::{DifferingSetting, Snapshot, Survey};
 use super::traffic::TrafficWindow;
 use crate::placement::{BrokerPressure, PlacementLoads};
 use crate::view::{TopicIdPartition, is_active};
@@ -41,9 +42,15 @@ pub struct Assessment {
     pub(super) offset: Offset,
     pub(super) reported_at: Millis,
     pub(super) samples: usize,
+    pub(super) samples_needed: usize,
+    pub(super) exclusions: BTreeMap<NodeId, Exclusion>,
+    /// The targets of the running and the planned repairs.
+    pub(super) repair_targets: BTreeSet<NodeId>,
+    /// A broker that can roll back a migration, or holds deletions after one.
+    pub(super) migrating: Option<NodeId>,
     /// The brokers that have replicas.
     pub(super) holders: BTreeSet<NodeId>,
-    /// A reason to pause that only the reports or the partitions show.
+    /// A reason to start only repairs that the reports or the partitions show.
     pub(super) obstacle: Option<String>,
     /// Whether the plan covers all goals: every broker has reported, or is gone.
     pub(super) is_complete: bool,
@@ -58,11 +65,9 @@ pub struct Assessment {
 }
 
 impl LoadReports {
-    /// Adds the reports to `traffic`, unless one is missing.
+    /// Adds the reports to `traffic`.
     pub fn sample(&self, window: Duration, traffic: &mut TrafficWindow) {
-        if self.errors.is_empty() {
-            traffic.record(self.time, window, &self.reports);
-        }
+        traffic.record(self.time, window, &self.reports, self.errors.is_empty());
     }
 }
 
@@ -81,25 +86,26 @@ pub fn assess(snapshot: &Snapshot, loads: &LoadReports, traffic: &mut TrafficWin
     };
     let plan = automatic::plan(&survey.cluster, &policy);
     let unreported = image.brokers().find(|it| is_active(it) && !loads.reports.contains_key(&it.id));
-    let migrating = loads.reports.iter().find(|(_, report)| report.is_migrating);
-    let obstacle = match (unreported, migrating) {
-        (Some(broker), _) => Some(explain::missing_report(broker.id, loads.errors.get(&broker.id))),
-        (_, Some((node, _))) => {
-            Some(format!("broker {node} has not finalized its migration, or confirmed its deletions"))
-        }
-        _ if let Some(setting) = survey.differing_setting => Some(setting.reason()),
-        _ => survey.obstacle.take(),
-    };
+    let obstacle = unreported
+        .map(|it| explain::missing_report(it.id, loads.errors.get(&it.id)))
+        .or_else(|| survey.differing_setting.map(DifferingSetting::reason))
+        .or_else(|| survey.obstacle.take());
     let is_known = |node: &NodeId| loads.reports.contains_key(node) || survey.cluster.gone.contains(node);
     let queue = Vec::from_iter(plan.moves.iter().take(QUEUED_MAX).map(|it| queued(image, &survey, it)));
     let listed = plan.moves.iter().zip(&queue).take(LISTED_MAX).map(|(planned, (_, stored))| {
         let bytes = if let Transfer::Replica { bytes, .. } = planned.transfer { bytes } else { 0 };
         explain::move_status(&survey, &planned.partition, stored, (bytes, None))
     });
+    let all_moves = queue.iter().map(|(_, it)| it).chain(survey.running.iter().map(|it| it.stored));
+    let repair_targets =
+        all_moves.filter(|it| it.goal == BalancerMove::REPAIR_GOAL).map(|it| NodeId::new(it.to)).collect();
     Assessment {
         offset: snapshot.offset,
         reported_at: loads.time,
         samples: traffic.samples(),
+        samples_needed: traffic.samples_needed(),
+        repair_targets,
+        migrating: loads.reports.iter().find(|(_, report)| report.is_migrating).map(|(node, _)| *node),
         obstacle,
         is_complete: unreported.is_none() && survey.holders.iter().all(is_known),
         failed: survey.failed_moves(&policy),
@@ -109,16 +115,23 @@ pub fn assess(snapshot: &Snapshot, loads: &LoadReports, traffic: &mut TrafficWin
         brokers: explain::brokers(&survey, &plan),
         queue,
         holders: survey.holders,
+        exclusions: survey.exclusions,
     }
 }
 
-/// Adds the registered brokers, and those that only have replicas. One without a report counts as down.
+/// Adds the registered brokers, and those that only have replicas. One without a report counts as down, and any other
+/// excluded one as cordoned.
 fn add_brokers(survey: &mut Survey<'_>, snapshot: &Snapshot, loads: &LoadReports) {
     let image = &snapshot.image;
     for node in image.brokers().map(|it| it.id).chain(survey.holders.iter().copied()) {
         let is_up = image.broker(node).is_some_and(is_active);
+        let (exclusion, age) =
+            (survey.exclusions.get(&node), snapshot.presence.unchanged_for(node, snapshot.now));
+        if exclusion.map_or(is_up && age < snapshot.config.window, Exclusion::allows_repairs) {
+            survey.cluster.last_resort.insert(node);
+        }
         let state = match loads.reports.get(&node).filter(|_| is_up) {
-            Some(report) if report.directories.iter().all(|dir| dir.is_cordoned) => {
+            Some(report) if exclusion.is_some() || report.directories.iter().all(|dir| dir.is_cordoned) => {
                 BrokerAvailability::Cordoned
             }
             Some(_) => BrokerAvailability::Active,
@@ -126,7 +139,7 @@ fn add_brokers(survey: &mut Survey<'_>, snapshot: &Snapshot, loads: &LoadReports
         };
         let rack = image.broker(node).and_then(|it| it.rack.clone());
         survey.cluster.layout.brokers.insert(node, BrokerLayout { rack, state, free_bytes: None });
-        if !is_up && snapshot.presence.unchanged_for(node, snapshot.now) >= snapshot.config.broker_timeout {
+        if !is_up && age >= snapshot.config.broker_timeout {
             survey.cluster.gone.insert(node);
         }
     }
@@ -146,7 +159,7 @@ fn queued(image: &Image, survey: &Survey<'_>, planned: &PlannedMove) -> (TopicId
         to: planned.to.get(),
         directory: directory.map(|disk| survey.directories.target(disk).id).unwrap_or_default(),
         produce_rate: planned.produce_rate as i64,
-        reason: explain::reason(&planned.reason, [planned.from, planned.to], kind),
+        reason: explain::reason(survey, &planned.reason, [planned.from, planned.to], kind),
         ..BalancerMove::default()
     };
     ((topic.id, planned.partition.partition), stored)
@@ -176,6 +189,7 @@ fn placement_loads(survey: &Survey<'_>, plan: &BalancePlan, policy: &Policy) -> 
             counts: [loads.get(Goal::Replicas), loads.get(Goal::Leaders)],
             is_full: room(node) == 0.0,
             is_gone: cluster.gone.contains(&node),
+            is_excluded: survey.exclusions.contains_key(&node),
         };
         (node, pressure)
     });

@@ -14,6 +14,7 @@ use reassignment::automatic::{
 };
 use record_schemas::metadata::{BalancerMove, MoveKind};
 
+use super::exclusions::Exclusion;
 use super::moves::LEFT_WINDOWS;
 use super::survey::{DifferingSetting, Survey};
 
@@ -23,18 +24,25 @@ const COPY_OVERHEAD_MS: u64 = 1_000;
 const LEADER_ROUND_MS: u64 = 3_000;
 /// A copy counts as stalled after a window and this many times its expected duration.
 const STALL_FACTOR: u64 = 3;
+const SAME_SETTINGS: &str = "give all brokers the same settings";
 const MORE_SPACE: &str = "add disks or brokers, or raise balancer.disk.threshold.percent";
 
 /// Returns the figures that called for a move between two brokers.
-pub(super) fn reason(reason: &Reason, [from, to]: [NodeId; 2], kind: MoveKind) -> String {
+pub(super) fn reason(
+    survey: &Survey<'_>,
+    reason: &Reason,
+    [from, to]: [NodeId; 2],
+    kind: MoveKind,
+) -> String {
     let Reason { goal, source, target, reference } = *reason;
     let (bytes, rate) =
         (|value: f64| format_bytes(value as u64), |value: f64| format_bytes(value as u64) + "/s");
     let count = |value: f64| ((value * 10.0).round() / 10.0).to_string();
     let (subject, text): (&str, &dyn Fn(f64) -> String) = match goal {
-        Goal::Repair => {
+        Goal::Repair if survey.cluster.gone.contains(&from) => {
             return format!("broker {from} has been down for longer than balancer.broker.timeout.ms");
         }
+        Goal::Repair => return format!("its log directory on broker {from} has failed"),
         Goal::Racks => return format!("another replica is in the rack of broker {from}"),
         Goal::Disk => {
             let (used, threshold) = (source * 100.0, reference * 100.0);
@@ -146,6 +154,7 @@ pub(super) fn brokers(survey: &Survey<'_>, plan: &BalancePlan) -> Vec<BrokerBala
         let broker = &survey.cluster.layout.brokers[&node];
         let state = match broker.state {
             BrokerAvailability::Active => "active",
+            BrokerAvailability::Cordoned if survey.exclusions.contains_key(&node) => "excluded",
             BrokerAvailability::Cordoned => "cordoned",
             BrokerAvailability::Down if survey.cluster.gone.contains(&node) => "gone",
             BrokerAvailability::Down => "down",
@@ -177,8 +186,14 @@ fn problems(survey: &Survey<'_>, plan: &BalancePlan) -> Vec<BalancerProblem> {
     let mut problems = Vec::from_iter(plan.unmet.iter().map(|unmet| unmet_goal(survey, unmet)));
     problems.extend(survey.differing_setting.map(|DifferingSetting([(one, ours), (other, theirs)])| BalancerProblem {
         is_urgent: true,
-        message: format!("{} is {} on broker {one} and {} on broker {other}, so nothing moves", ours.name, ours.value, theirs.value),
+        message: format!("{} is {} on broker {one} and {} on broker {other}, so only repairs start", ours.name, ours.value, theirs.value),
         fix: "correct the broker that differs; it could delete, expose or fail to serve the records that it gets".to_owned(),
+    }));
+    problems.extend(survey.exclusions.iter().map(|(node, it)| excluded_broker(*node, it)));
+    problems.extend(survey.awaited_directories.iter().map(|node| BalancerProblem {
+        is_urgent: true,
+        message: format!("a log directory of broker {node} has failed"),
+        fix: "restore it, or the balancer replaces its replicas after balancer.broker.timeout.ms".to_owned(),
     }));
     problems.extend(survey.failed.first().map(|(name, reason)| BalancerProblem {
         is_urgent: true,
@@ -215,25 +230,11 @@ fn unmet_goal(survey: &Survey<'_>, unmet: &UnmetGoal) -> BalancerProblem {
         UnmetGoal::Partitions { goal, obstacle, first, count } => {
             let subject = subject(first, *count, ["has", "have"]);
             let fault = if *goal == Goal::Repair {
-                "a replica on a broker that is gone"
+                "a replica on a broker that is gone or in a failed log directory"
             } else {
                 "replicas in the same rack"
             };
-            let (cause, fix) = match obstacle {
-                Obstacle::Excluded => (
-                    "the topic is excluded",
-                    "run `kastle brokers drain`, or change balancer.excluded.topics",
-                ),
-                Obstacle::NoSource => {
-                    ("no leader with an intact log", "start the broker, and see `kastle doctor`")
-                }
-                Obstacle::NoBroker => ("every available broker has one", "start, add or uncordon a broker"),
-                Obstacle::NoSpace if *goal == Goal::Racks => (
-                    "the other racks lack the disk space",
-                    "check broker.rack on the fullest brokers, and add disks or brokers to their racks",
-                ),
-                Obstacle::NoSpace => ("no suitable broker has the disk space", MORE_SPACE),
-            };
+            let (cause, fix) = blocking_rule(*obstacle, *goal);
             (true, format!("{subject} {fault}, and {cause}"), fix)
         }
         UnmetGoal::Disk(disk) => {
@@ -247,12 +248,74 @@ fn unmet_goal(survey: &Survey<'_>, unmet: &UnmetGoal) -> BalancerProblem {
                 format!("replicas are not spread over the racks, because broker {node} has no rack");
             (false, message, "set broker.rack on every broker")
         }
-        UnmetGoal::Uneven(nodes, figures) => {
-            let fix = "none may be needed: racks, disk space, exclusions, recent moves or one large partition limit the moves";
-            (false, reason(figures, *nodes, MoveKind::Replica), fix)
+        UnmetGoal::Uneven(nodes, figures, obstacle) => {
+            let (cause, fix) = blocking_rule(*obstacle, figures.goal);
+            let uneven = reason(survey, figures, *nodes, MoveKind::Replica);
+            // The other rules are intended, pass by themselves or have a warning of their own.
+            (*obstacle == Obstacle::MinIsr, format!("{uneven}; {cause}"), fix)
         }
     };
     BalancerProblem { is_urgent, message, fix: fix.to_owned() }
+}
+
+/// Returns the rule that blocks the moves for `goal`, and its fix.
+fn blocking_rule(obstacle: Obstacle, goal: Goal) -> (&'static str, &'static str) {
+    match obstacle {
+        Obstacle::Excluded if goal == Goal::Repair => {
+            ("the topic is excluded", "run `kastle brokers drain`, or change balancer.excluded.topics")
+        }
+        Obstacle::Excluded => ("the topics are excluded", "change balancer.excluded.topics"),
+        Obstacle::NoSource => ("no leader with an intact log", "start the broker, and see `kastle doctor`"),
+        Obstacle::OtherSettings => ("the possible targets have other settings", SAME_SETTINGS),
+        Obstacle::NoBroker => {
+            ("every available broker has one", "start, add or uncordon a broker, or replace the failed disk")
+        }
+        Obstacle::NoSpace if goal == Goal::Racks => (
+            "the other racks lack the disk space",
+            "check broker.rack on the fullest brokers, and add disks or brokers to their racks",
+        ),
+        Obstacle::NoSpace => ("no suitable broker has the disk space", MORE_SPACE),
+        Obstacle::Moving => ("the partitions are being moved", "wait for those moves"),
+        Obstacle::Unhealthy => ("the partitions are under-replicated or damaged", "run `kastle doctor`"),
+        Obstacle::MinIsr => (
+            "the partitions have fewer replicas than min.insync.replicas, so a move would stop their producers",
+            "set the topics' min.insync.replicas to at most their replication factor",
+        ),
+        Obstacle::Racks => {
+            ("a move would leave a partition in fewer racks", "give the racks equal numbers of brokers")
+        }
+        Obstacle::RecentlyLeft => ("the partitions moved recently", "none is needed; they move again later"),
+        Obstacle::NoFollower => (
+            "the second broker has no replica of these partitions",
+            "run `kastle brokers balance` if it matters",
+        ),
+        Obstacle::NoGain => {
+            ("no single move makes the loads more even", "add partitions to the largest topics if it matters")
+        }
+    }
+}
+
+/// Describes an exclusion. It is a note if a pause or another warning has the same cause.
+fn excluded_broker(node: NodeId, exclusion: &Exclusion) -> BalancerProblem {
+    let (is_urgent, cause, fix) = match exclusion {
+        Exclusion::Unreported => {
+            (false, "it has not reported its load".to_owned(), "if this lasts, run `kastle doctor`")
+        }
+        Exclusion::Setting(name) => {
+            (false, format!("it differs from other brokers in {name}"), SAME_SETTINGS)
+        }
+        Exclusion::Degraded => (false, "it is degraded".to_owned(), "run `kastle doctor`"),
+        Exclusion::SharedAddress { address, other } => (
+            true,
+            format!("broker {other} also advertises {address}"),
+            "correct advertised.listeners; each broker needs its own address",
+        ),
+    };
+    BalancerProblem {
+        is_urgent,
+        message: format!("broker {node} is excluded from moves: {cause}"),
+        fix: fix.to_owned(),
+    }
 }
 
 /// Returns the likely reason why a disk cannot be relieved, and its fix.

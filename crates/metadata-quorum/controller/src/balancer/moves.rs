@@ -55,7 +55,9 @@ pub(super) fn may_start(
         Some(MoveKind::Directory) => partition.directory(to).is_some_and(|dir| dir != planned.directory),
         None => false,
     };
-    fits && view.is_healthy(to)
+    let is_needed = planned.goal != BalancerMove::REPAIR_GOAL || !partition.isr.contains(&from);
+    fits && is_needed
+        && view.is_healthy(to)
         && partition.leader.is_some()
         && !partition.is_reassigning()
         && (is_urgent || partition.isr.len() == partition.replicas.len())

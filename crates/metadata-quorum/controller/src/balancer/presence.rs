@@ -24,6 +24,7 @@ struct BrokerState {
     is_active: bool,
     /// A cordon precedes a manual drain.
     cordoned: Vec<DirectoryId>,
+    online: Vec<DirectoryId>,
 }
 
 impl BrokerPresence {
@@ -32,11 +33,16 @@ impl BrokerPresence {
         Self { started_at: now, brokers: BTreeMap::new() }
     }
 
-    /// Notes the brokers that have restarted, stopped, returned or been cordoned since the last call.
+    /// Notes the brokers that have restarted, stopped, returned, lost a log directory or been cordoned since the last call.
     pub fn observe(&mut self, image: &Image, now: Millis) {
         for broker in image.brokers() {
             let cordoned = broker.cordoned_log_dirs.clone().unwrap_or_default();
-            let state = BrokerState { epoch: broker.epoch, is_active: is_active(broker), cordoned };
+            let state = BrokerState {
+                epoch: broker.epoch,
+                is_active: is_active(broker),
+                cordoned,
+                online: broker.log_dirs.clone(),
+            };
             if self.brokers.get(&broker.id).is_none_or(|(known, _)| *known != state) {
                 self.brokers.insert(broker.id, (state, now));
             }

@@ -16,6 +16,7 @@ use reassignment::automatic::{BrokerLoads, Goal, LoadedCluster, Mobility, Partit
 use record_schemas::metadata::{BalancerMove, MoveKind};
 
 use self::disks::Directories;
+use super::exclusions::{self, Exclusion};
 use super::moves::{Cancellation, LEFT_WINDOWS, is_recent, recently_left};
 use super::presence::BrokerPresence;
 use super::traffic::TrafficWindow;
@@ -44,7 +45,10 @@ pub struct Survey<'a> {
     pub started: BTreeSet<Goal>,
     /// The partitions whose last copy failed recently, with the reasons.
     pub failed: Vec<(TopicPartition, &'a str)>,
-    /// The first reason to pause.
+    pub exclusions: BTreeMap<NodeId, Exclusion>,
+    /// The brokers with replicas in a failed log directory that may still return.
+    pub awaited_directories: BTreeSet<NodeId>,
+    /// The first reason to start only repairs.
     pub obstacle: Option<String>,
     pub differing_setting: Option<DifferingSetting<'a>>,
     reports: BTreeMap<NodeId, &'a LoadReport>,
@@ -115,6 +119,8 @@ impl<'a> Survey<'a> {
             failed,
             obstacle,
             differing_setting,
+            exclusions: exclusions::find(&snapshot.image, &reports),
+            awaited_directories: BTreeSet::new(),
             reports,
         };
         for (&node, report) in &survey.reports {
@@ -132,6 +138,7 @@ impl<'a> Survey<'a> {
                 let partition = survey.reported(topic, index, state);
                 let mobility =
                     partition.mobility(min_isr).min(limit).min(survey.limit_after_failure(&partition));
+                let mobility = mobility.min(survey.limit_by_settings(&partition));
                 partitions.push(survey.add(partition, mobility, traffic.rates((topic.id, index))));
             }
         }
@@ -145,10 +152,11 @@ impl<'a> Survey<'a> {
         let failure = |it: &Progress<'_>| {
             let (to, kind) = (NodeId::new(it.stored.to), it.stored.kind());
             let is_old = !is_recent(it.stored.time, self.snapshot.wall_clock, &self.snapshot.config, 1);
+            let is_exempt = it.stored.goal == BalancerMove::REPAIR_GOAL && !self.has_other_settings(to);
             let reason = match self.directories.find(to, it.stored.directory) {
                 _ if kind == Some(MoveKind::Leader) || !self.reports.contains_key(&to) => return None,
                 _ if let Some(error) = it.copy_error => format!("broker {to} cannot copy it: {error}"),
-                _ if let Some(setting) = self.differing_setting => setting.reason(),
+                _ if let Some(setting) = self.differing_setting.filter(|_| !is_exempt) => setting.reason(),
                 _ if it.is_source_damaged => "a log of the partition is damaged".to_owned(),
                 None => format!("the log directory on broker {to} is offline"),
                 Some((dir, _)) if dir.is_cordoned => format!("{} on broker {to} is cordoned", dir.path),
@@ -188,6 +196,36 @@ impl<'a> Survey<'a> {
         Reported { key: (topic.id, index), name, state, replicas, bytes }
     }
 
+    fn has_other_settings(&self, node: NodeId) -> bool {
+        matches!(self.exclusions.get(&node), Some(Exclusion::Setting(_)))
+    }
+
+    /// Keeps a partition from the settings of most brokers unless one of its replicas has them, since they may be the wrong ones.
+    fn limit_by_settings(&self, partition: &Reported<'_>) -> Mobility {
+        let mut reported = partition.replicas.iter().filter(|(_, report)| report.is_some()).peekable();
+        if reported.peek().is_some() && reported.all(|(node, _)| self.has_other_settings(*node)) {
+            Mobility::OtherSettings
+        } else {
+            Mobility::Free
+        }
+    }
+
+    /// Notes those of `replicas` that are in a failed log directory. It gets as long to return as a broker does.
+    fn find_failed_replicas(&mut self, state: &PartitionRegistration, replicas: &[NodeId]) {
+        let Snapshot { image, config, presence, now, .. } = self.snapshot;
+        for &node in replicas.iter().filter(|node| !state.isr.contains(node)) {
+            let location = image.broker(node).filter(|it| is_active(it)).zip(state.directory(node));
+            if location.is_none_or(|(broker, directory)| broker.has_online_dir(directory)) {
+                continue;
+            }
+            if presence.unchanged_for(node, *now) >= config.broker_timeout {
+                self.cluster.failed_replicas.insert((self.cluster.loads.len(), node));
+            } else {
+                self.awaited_directories.insert(node);
+            }
+        }
+    }
+
     /// Records a recent failure of the partition's copy, and returns the goals for which another one may start.
     fn limit_after_failure(&mut self, partition: &Reported<'a>) -> Mobility {
         let Snapshot { config, wall_clock, .. } = self.snapshot;
@@ -225,6 +263,7 @@ impl<'a> Survey<'a> {
         }
         self.holders.extend(&state.replicas);
         self.claim_space(&partition);
+        self.find_failed_replicas(state, &replicas);
         if self.obstacle.is_none() {
             self.obstacle = self.obstacle_in(&partition);
         }
@@ -262,7 +301,7 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Returns the reason to pause if a client moves the partition, or if a broker still catches up after its restart.
+    /// Returns the reason to start only repairs if a client moves the partition, or if a broker still catches up after its restart.
     fn obstacle_in(&self, partition: &Reported<'_>) -> Option<String> {
         let (Snapshot { config, presence, now, .. }, Reported { state, name, .. }) =
             (self.snapshot, partition);

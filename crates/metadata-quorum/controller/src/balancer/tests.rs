@@ -1,5 +1,7 @@
 //! Tests of when the balancer moves, pauses and cancels. The planner has its own.
 
+mod second_faults;
+
 use private_rpc::diagnosis::{BrokerSetting, DirectoryLoad, LoadReport, ReplicaLoad};
 use record_schemas::metadata::{BrokerRegistrationChangeRecord, ConfigRecord, PartitionChangeRecord};
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};

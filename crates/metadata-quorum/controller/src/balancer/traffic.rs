@@ -25,15 +25,30 @@ pub struct TrafficWindow {
     /// The produce and the fetch rates in bytes per second, as ring buffers. Idle partitions have no entry.
     rates: BTreeMap<TopicIdPartition, [[u32; SAMPLES]; 2]>,
     taken: usize,
+    /// Rises with each sample of all brokers, up to [`SAMPLES`], and falls with each other one.
+    complete: usize,
 }
 
 impl TrafficWindow {
-    /// Takes a sample from the reports of all brokers that are up, unless the last one is too recent.
-    pub fn record(&mut self, now: Millis, window: Duration, reports: &BTreeMap<NodeId, LoadReport>) {
+    /// Takes a sample unless the last one is too recent. `is_complete` says that all brokers that are up have reported.
+    pub fn record(
+        &mut self,
+        now: Millis,
+        window: Duration,
+        reports: &BTreeMap<NodeId, LoadReport>,
+        is_complete: bool,
+    ) {
         match self.sampled_at.map(|at| now.since(at)) {
             // A little tolerance, or the jitter of the timer would skip every other sample.
             Some(elapsed) if elapsed < (window / SAMPLES as u32).mul_f64(0.95) => return,
-            Some(elapsed) if elapsed <= window => self.add_sample(elapsed, reports),
+            Some(elapsed) if elapsed <= window => {
+                self.add_sample(elapsed, reports);
+                self.complete = if is_complete {
+                    SAMPLES.min(self.complete + 1)
+                } else {
+                    self.complete.saturating_sub(1)
+                };
+            }
             _ => *self = Self::default(),
         }
         self.counters = reports.iter().map(|(node, report)| (*node, counters(report).collect())).collect();
@@ -43,6 +58,11 @@ impl TrafficWindow {
     /// Returns the number of samples, up to [`SAMPLES`].
     pub fn samples(&self) -> usize {
         self.taken.min(SAMPLES)
+    }
+
+    /// Returns the number of further samples of all brokers that are needed to compare their traffic.
+    pub fn samples_needed(&self) -> usize {
+        SAMPLES - self.complete
     }
 
     /// Returns the produce and the fetch rate of a partition, in bytes per second.

@@ -29,6 +29,8 @@ pub struct BrokerPressure {
     pub is_full: bool,
     /// Whether the balancer replaces its replicas.
     pub is_gone: bool,
+    /// Whether it leads a new partition only if no other broker can.
+    pub is_excluded: bool,
 }
 
 /// The brokers' claims to the next replica or leadership of a topic. The lowest one wins.
@@ -62,12 +64,23 @@ impl PlacementLoads {
                 let rank = |at: usize| {
                     let in_rack = placed.iter().filter(|&&other| racks[other] == racks[at]).count();
                     let is_down = brokers[at].fenced;
-                    (is_down && (loads[at].is_gone || placed.is_empty()), in_rack, is_down, loads[at].is_full)
+                    let lacks_leader = loads[at].is_excluded && placed.is_empty();
+                    (
+                        is_down && (loads[at].is_gone || placed.is_empty()),
+                        lacks_leader,
+                        in_rack,
+                        is_down,
+                        loads[at].is_full,
+                    )
                 };
                 let next = holders.take((0..brokers.len()).filter(|at| !placed.contains(at)), rank, &mut rng);
                 placed.push(next);
             }
-            let leader = leaders.take(placed.iter().copied(), |at| brokers[at].fenced, &mut rng);
+            let leader = leaders.take(
+                placed.iter().copied(),
+                |at| (brokers[at].fenced, loads[at].is_excluded),
+                &mut rng,
+            );
             placed.sort_by_key(|&at| at != leader);
             placed.into_iter().map(|at| brokers[at].node).collect()
         };
@@ -116,8 +129,13 @@ fn fraction(rng: &mut SplitMix64) -> f64 {
 mod tests {
     use super::*;
 
-    const AVERAGE: BrokerPressure =
-        BrokerPressure { relative_load: [1.0; 2], counts: [90.0, 30.0], is_full: false, is_gone: false };
+    const AVERAGE: BrokerPressure = BrokerPressure {
+        relative_load: [1.0; 2],
+        counts: [90.0, 30.0],
+        is_full: false,
+        is_gone: false,
+        is_excluded: false,
+    };
 
     /// Places 60 partitions on brokers with these racks, in which a capital is a fenced broker. Returns the replica counts.
     fn counts(racks: &str, loads: &[BrokerPressure], replicas: usize) -> Vec<usize> {
@@ -131,6 +149,12 @@ mod tests {
         let placed = loads.place(&brokers, 60, replicas, 7).expect("enough brokers");
         assert!(placed.iter().all(|it| !brokers[it[0].get() as usize].fenced), "{placed:?}");
         brokers.iter().map(|broker| placed.iter().filter(|it| it.contains(&broker.node)).count()).collect()
+    }
+
+    #[test]
+    fn an_excluded_broker_leads_no_new_partition() {
+        let excluded = BrokerPressure { is_excluded: true, ..AVERAGE };
+        assert_eq!(counts("aaa", &[AVERAGE, excluded, AVERAGE], 1), [30, 0, 30]);
     }
 
     #[test]
