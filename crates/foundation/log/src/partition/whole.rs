@@ -105,7 +105,7 @@ impl Trash {
             recovery_trash,
         )?;
         if is_part {
-            log.truncate_copy_after(entry.end)?;
+            log.truncate_copy_after(entry.end, self.context.now())?;
             log.restore_transactions()?;
         }
         // The coordinators know the outcomes for a deleted topic.

@@ -163,9 +163,10 @@ impl Trash {
         let mut segments = BTreeMap::new();
         for entry in entries {
             let files = self.disk().list(&entry.path)?;
-            segments.extend(
-                files.iter().filter_map(|it| Some((parse_name(&it.name, LOG_SUFFIX)?, entry.path.clone()))),
-            );
+            let bases = files.iter().filter_map(|it| parse_name(&it.name, LOG_SUFFIX));
+            // A restore has returned the segments after the entry's end to the log, which may have merged them since.
+            let is_own = |base: &Offset| *base < entry.end || !entry.reason.cause.advances_start();
+            segments.extend(bases.filter(is_own).map(|base| (base, entry.path.clone())));
         }
         Ok(segments)
     }

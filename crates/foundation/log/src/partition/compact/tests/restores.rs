@@ -167,6 +167,11 @@ impl Scenario {
             leader_epoch: Some(LeaderEpoch::new(9)),
         };
         let (mut copy, _) = self.trash.restore(&entry, Some(Path::new(DIR)), &new).expect("no fault");
+        let end = copy.end_offset();
+        assert!(
+            copy.read(end.plus(-1), 1, end, true).expect("in range").is_some(),
+            "no fetch reaches the end"
+        );
         check(&mut copy, &self.committed, entry.end);
     }
 
