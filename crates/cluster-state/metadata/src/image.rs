@@ -315,6 +315,16 @@ impl Image {
         self.topic_by_id(topic)?.partition(partition)
     }
 
+    /// Whether `broker` has reported its replica of a partition as damaged.
+    pub fn is_replica_damaged(&self, (topic, index): (TopicId, PartitionIndex), broker: NodeId) -> bool {
+        self.partition(topic, index).is_some_and(|it| it.damaged_replicas().contains(&broker))
+    }
+
+    /// Returns the partitions with a damaged replica, in ascending order. Visits no others.
+    pub fn damaged_partitions(&self) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
+        self.topics.damaged.iter().copied()
+    }
+
     /// Returns the partitions with a replica on `broker`, which includes all that it leads or is in sync for.
     /// Visits only the topics that have such a partition.
     pub fn partitions_on(

@@ -109,6 +109,7 @@ pub struct RareFields {
     recovered_logs: Option<RecoveredLogs>,
     restore: Option<PartitionRestore>,
     balancer_move: Option<BalancerMove>,
+    damaged: CompactNodeList,
 }
 
 impl RareFields {
@@ -126,6 +127,11 @@ impl PartitionRegistration {
     /// Returns the ends of the replicas' logs, from a quorum recovery until the partition has a leader.
     pub fn recovered_logs(&self) -> Option<&RecoveredLogs> {
         self.rare.as_ref()?.recovered_logs.as_ref()
+    }
+
+    /// Returns the replicas that their brokers have reported as damaged. They may be in the ISR.
+    pub fn damaged_replicas(&self) -> &[NodeId] {
+        self.rare.as_ref().map(|it| &it.damaged[..]).unwrap_or_default()
     }
 
     /// Returns the last restore from the trash.
@@ -181,6 +187,7 @@ impl PartitionRegistration {
             recovered_logs: record.recovered_logs.clone(),
             restore: record.restore.clone(),
             balancer_move: record.balancer_move.clone(),
+            damaged: nodes(&record.damaged_replicas),
         };
         let partition = Self {
             replicas: nodes(&record.replicas),
@@ -224,11 +231,14 @@ impl PartitionRegistration {
         }
         let is_unclean = record.leader >= 0 && next.leader_recovery_state == LeaderRecoveryState::Recovering;
         let logs = record.recovered_logs.as_ref().or(self.recovered_logs()).filter(|_| next.leader.is_none());
+        let mut damaged = self.damaged_replicas().to_vec();
+        update_nodes(&mut damaged, record.damaged_replicas.as_ref());
         let rare = RareFields {
             unclean_epoch: if is_unclean { next.leader_epoch } else { self.unclean_epoch() },
             recovered_logs: logs.cloned(),
             restore: record.restore.as_ref().or(self.restore()).cloned(),
             balancer_move: record.balancer_move.clone().or_else(|| self.move_after(&next)),
+            damaged: damaged.into_iter().filter(|node| next.replicas.contains(node)).collect(),
         };
         next.rare = rare.boxed();
         // A restart removes a broker from the ISR, or leaves the partition without a leader. An adding replica can join
@@ -288,6 +298,7 @@ impl PartitionRegistration {
             restart_epoch: self.restart_epoch.get(),
             restore: self.restore().cloned(),
             balancer_move: self.balancer_move().cloned(),
+            damaged_replicas: numbers(self.damaged_replicas()),
         }
     }
 }
@@ -380,9 +391,27 @@ fn format_nodes(nodes: &[NodeId]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use record_schemas::metadata::{PartitionChangeRecord, PartitionRecord};
+    use model::PartitionIndex;
+    use record_schemas::metadata::{MetadataVersion, PartitionChangeRecord, PartitionRecord};
 
     use super::PartitionRegistration;
+
+    #[test]
+    fn damage_is_in_snapshots_and_ends_when_its_replica_is_removed() {
+        let record = PartitionRecord {
+            replicas: vec![1, 2, 3],
+            damaged_replicas: vec![1, 3],
+            ..PartitionRecord::default()
+        };
+        let change = PartitionChangeRecord { replicas: Some(vec![1, 2]), ..PartitionChangeRecord::default() };
+        let merged = PartitionRegistration::from_record(&record).and_then(|it| it.merge(&change));
+        let stored = merged.expect("valid records").to_record(
+            record.topic_id,
+            PartitionIndex::new(0),
+            MetadataVersion::LATEST,
+        );
+        assert_eq!(stored.damaged_replicas, [1]);
+    }
 
     #[test]
     fn every_election_from_the_elr_sets_the_restart_epoch() {

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use model::{NodeId, PartitionIndex, TopicId, TopicName};
 use record_schemas::metadata::{
     ClearElrRecord, MetadataRecord, MetadataVersion, PartitionChangeRecord, PartitionRecord,
@@ -77,6 +77,8 @@ pub(crate) struct TopicsImage {
     pub(crate) names: OrdMap<TopicName, TopicId>,
     /// The number of replicas per broker and topic. Zero counts have no entry.
     pub(crate) by_broker: OrdMap<NodeId, OrdMap<TopicId, u32>>,
+    /// The partitions with a damaged replica, so that a heartbeat need not visit the others.
+    pub(crate) damaged: OrdSet<(TopicId, PartitionIndex)>,
 }
 
 impl TopicsImage {
@@ -195,7 +197,8 @@ impl TopicsImage {
         let unknown = || ReplayError::unknown("RemoveTopicRecord", "topic", record.topic_id);
         let topic = self.by_id.remove(&record.topic_id).ok_or_else(unknown)?;
         self.names.remove(&topic.name);
-        for (_, partition) in topic.partitions() {
+        for (index, partition) in topic.partitions() {
+            self.damaged.remove(&(topic.id, index));
             self.update_broker_index(topic.id, &partition.replicas, &[]);
         }
         changes.mark_deleted(topic.id, topic.name.clone());
@@ -215,6 +218,11 @@ impl TopicsImage {
         topic.put(index, partition.clone());
         if existing != partition.replicas {
             self.update_broker_index(id, &existing, &partition.replicas);
+        }
+        if partition.damaged_replicas().is_empty() {
+            self.damaged.remove(&(id, index));
+        } else {
+            self.damaged.insert((id, index));
         }
         changes.partitions.insert((id, index));
     }

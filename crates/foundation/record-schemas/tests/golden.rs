@@ -45,6 +45,8 @@ fn check_metadata(sample: &Sample<'_>) {
         ", recovered_logs: None",
         ", unclean_epoch: 0",
         ", restart_epoch: 0",
+        ", damaged_replicas: []",
+        ", damaged_replicas: None",
         ", origin: None",
         ", restore: None",
         ", balancer_move: None",

@@ -8,6 +8,7 @@
 
 pub mod api;
 pub mod bounds;
+pub mod broker_damage;
 pub mod broker_health;
 pub mod broker_settings;
 pub mod client;

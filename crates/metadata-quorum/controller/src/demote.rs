@@ -10,6 +10,8 @@
 //!
 //! Each heartbeat repeats the demotion. That covers replicas that could not be spared before, and controller failovers.
 
+pub(crate) mod damage;
+
 use metadata::BrokerRegistration;
 use model::NodeId;
 use record_schemas::metadata::{ChangeCause, MetadataRecord};
@@ -90,25 +92,25 @@ mod tests {
     use crate::topics::new_partition;
 
     /// The replicas of broker 1 are in the first of its two directories.
-    fn three_brokers(partition: &str) -> TestCluster {
+    pub(super) fn three_brokers(partition: &str) -> TestCluster {
         let brokers = "broker 1 dirs=1,9\n broker 2\n broker 3";
         cluster(&format!("{brokers}\n t-0 {partition}\n config topic t min.insync.replicas=2"))
     }
 
-    fn request(node: i32) -> BrokerHeartbeatRequest {
+    pub(super) fn request(node: i32) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(node))
             .with_broker_epoch(epoch(node))
             .with_current_metadata_offset(2 * LOG_END)
     }
 
-    fn send(cluster: &mut TestCluster, request: &BrokerHeartbeatRequest) -> String {
+    pub(super) fn send(cluster: &mut TestCluster, request: &BrokerHeartbeatRequest) -> String {
         let decision = heartbeat::decide(&cluster.view(), request).expect("the epoch matches");
         cluster.apply(decision).0
     }
 
     /// Reports a degraded directory twice, and returns the records of the second heartbeat.
-    fn report(cluster: &mut TestCluster, node: i32, dir: i32, wants_demotion: bool) -> String {
+    pub(super) fn report(cluster: &mut TestCluster, node: i32, dir: i32, wants_demotion: bool) -> String {
         let report = HealthReport {
             degraded_dirs: vec![directory(dir)],
             reason: "hung".to_owned(),

@@ -34,6 +34,8 @@ pub struct Candidates<'a> {
     pub last_known: Option<NodeId>,
     /// The degraded replicas, which are elected only if no other one can be.
     pub degraded: &'a [NodeId],
+    /// The damaged replicas. They rank after healthy ones, but before degraded ones, which may serve nothing at all.
+    pub damaged: &'a [NodeId],
 }
 
 /// The result of an election.
@@ -59,7 +61,8 @@ pub fn elect(
     acceptable: impl Fn(NodeId) -> bool,
 ) -> ElectionResult {
     let valid = |node: &NodeId| candidates.is_clean(*node) && acceptable(*node);
-    let healthy = |node: &NodeId| valid(node) && !candidates.degraded.contains(node);
+    let faults = |node: &NodeId| (candidates.degraded.contains(node), candidates.damaged.contains(node));
+    let healthy = |node: &NodeId| valid(node) && faults(node) == (false, false);
     let clean = |leader: NodeId| ElectionResult { leader: Some(leader), unclean: false };
     let unclean = |leader: NodeId| ElectionResult { leader: Some(leader), unclean: true };
 
@@ -68,8 +71,8 @@ pub fn elect(
         return clean(leader);
     }
     let current = candidates.leader.filter(valid);
-    let replicas = || candidates.replicas.iter().copied();
-    if let Some(leader) = current.or_else(|| replicas().find(healthy)).or_else(|| replicas().find(valid)) {
+    let best = || candidates.replicas.iter().copied().filter(valid).min_by_key(faults);
+    if let Some(leader) = current.or_else(best) {
         return clean(leader);
     }
     let no_clean_replica = candidates.isr.is_empty() && candidates.elr.is_empty();
@@ -114,6 +117,7 @@ mod tests {
             leader: field("leader").first().copied(),
             last_known: field("last").first().copied(),
             degraded: &[],
+            damaged: &[],
         };
         let describe = |election| {
             let elected = elect(&candidates, election, |node| live.contains(&node));

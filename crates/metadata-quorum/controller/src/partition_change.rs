@@ -51,6 +51,8 @@ pub struct PartitionChangeBuilder<'a> {
     pub removing: Vec<NodeId>,
     /// The replicas to add.
     pub adding: Vec<NodeId>,
+    /// The damaged replicas.
+    pub damaged: Vec<NodeId>,
     /// Whether the leader is still recovering from an unclean election, or the last complete log is lost.
     pub recovering: bool,
     /// A broker whose replica has lost data and must leave the ELR.
@@ -71,6 +73,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             replicas: before.replicas.to_vec(),
             removing: before.removing.to_vec(),
             adding: before.adding.to_vec(),
+            damaged: before.damaged_replicas().to_vec(),
             recovering: is_recovering(before),
             loss: None,
             election: ElectionType::Online,
@@ -101,8 +104,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         // return.
         let last_known = last_known.filter(|_| before.leader.is_none_or(|leader| self.is_recreated(leader)));
         let isr: &[NodeId] = if is_isr_unproven { &[] } else { &self.isr };
-        let (replicas, degraded) = (&self.replicas, &self.rules.degraded);
-        let candidates = Candidates { replicas, isr, elr: &elr, leader: before.leader, last_known, degraded };
+        let (replicas, degraded, damaged) = (&self.replicas, &self.rules.degraded, &self.damaged);
+        let candidates =
+            Candidates { replicas, isr, elr: &elr, leader: before.leader, last_known, degraded, damaged };
         let elected = elect(&candidates, self.election, |node| acceptable(node, directory(node)));
         let leader_changes = elected.leader != self.before.leader;
         let unclean = leader_changes && elected.unclean;
@@ -155,7 +159,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         );
     }
 
-    /// Completes the reassignment if all adding replicas are in the ISR and the new ISR is not empty.
+    /// Completes the reassignment if all adding replicas are in the ISR and the new ISR is not empty. No replica is
+    /// removed while a remaining one is damaged, because the repair may need it.
     fn complete_reassignment(&mut self) {
         if self.removing.is_empty() && self.adding.is_empty() {
             return;
@@ -168,7 +173,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         // removed.
         let shrinks = self.adding.len() < self.removing.len();
         let all_in_sync = !shrinks || replicas.iter().all(|node| isr.contains(node));
-        if isr.is_empty() || replicas.is_empty() || !caught_up || !all_in_sync {
+        let awaits_repair =
+            !self.removing.is_empty() && replicas.iter().any(|node| self.damaged.contains(node));
+        if isr.is_empty() || replicas.is_empty() || !caught_up || !all_in_sync || awaits_repair {
             return;
         }
         self.isr = isr;
@@ -264,6 +271,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         record.replicas = if_changed(&self.replicas, &before.replicas);
         record.removing_replicas = if_changed(&self.removing, &before.removing);
         record.adding_replicas = if_changed(&self.adding, &before.adding);
+        record.damaged_replicas = if_changed(&self.damaged, before.damaged_replicas());
     }
 }
 

@@ -269,6 +269,7 @@ fn partition_record(
         restart_epoch: Default::default(),
         restore: None,
         balancer_move: None,
+        damaged_replicas: list("damaged").unwrap_or_default(),
     }
 }
 
@@ -355,6 +356,7 @@ pub fn describe_sets(record: &PartitionChangeRecord) -> String {
         ("replicas", &record.replicas),
         ("removing", &record.removing_replicas),
         ("adding", &record.adding_replicas),
+        ("damaged", &record.damaged_replicas),
     ];
     for (name, ids) in lists {
         if let Some(ids) = ids {

@@ -175,7 +175,13 @@ impl PlaneState {
     /// Removes a partition.
     pub fn remove(&self, key: PartitionKey) -> Option<Arc<Partition>> {
         let removed = self.partitions.write().unwrap_or_else(PoisonError::into_inner).remove(&key);
+        self.set_damaged(key, false);
         removed.inspect(|partition| self.removed_traffic.add(&partition.name.topic, &partition.traffic))
+    }
+
+    /// Sets whether the heartbeats report a replica as damaged. It does no IO, and may run under the partition's lock.
+    pub fn set_damaged(&self, key: PartitionKey, is_damaged: bool) {
+        self.options.broker.report_damage(key, is_damaged);
     }
 
     /// Whether another replica of a partition could have been elected.

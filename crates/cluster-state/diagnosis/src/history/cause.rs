@@ -225,6 +225,8 @@ fn describe(stored: ChangeCause, broker: i32) -> Cause {
             ("unclean-restart", "restarted after an unclean shutdown, and may have lost records")
         }
         C::LogDamaged => ("log-damaged", "restarted, and found its log of this partition damaged"),
+        C::ReplicaDamaged => ("replica-damaged", "reported its replica as damaged"),
+        C::DamageEnded => ("damage-ended", "no longer reports its replica as damaged"),
         C::LogMissing => ("log-missing", "restarted without its log of this partition"),
         C::BrokerUnregistered => ("broker-unregistered", "was unregistered"),
         C::LogDirOffline => ("log-dir-offline", "reported the replica's log directory as offline"),

@@ -123,6 +123,7 @@ pub(super) fn create_partition(topic: &str, record: &PartitionRecord) -> Update 
         .with("removing", sorted(&record.removing_replicas))
         .with("recovering", recovering(record.leader_recovery_state))
         .with("directories", list(&record.directories))
+        .with_some("damaged", (!record.damaged_replicas.is_empty()).then(|| sorted(&record.damaged_replicas)))
         .with_some("restored", record.restore.as_ref().map(restored))
 }
 
@@ -137,6 +138,7 @@ pub(super) fn change_partition(topic: &str, record: &PartitionChangeRecord) -> U
         .with_some("removing", record.removing_replicas.as_deref().map(sorted))
         .with_some("recovering", (recovery >= 0).then(|| recovering(recovery)))
         .with_some("directories", record.directories.as_ref().map(list))
+        .with_some("damaged", record.damaged_replicas.as_deref().map(sorted))
         .with_some("moving-to", record.balancer_move.as_ref().and_then(move_target))
         .with_some("restored", record.restore.as_ref().map(restored))
 }

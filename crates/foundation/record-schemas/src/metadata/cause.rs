@@ -59,10 +59,14 @@ pub enum ChangeCause {
     BalancerCanceled = 25,
     /// The broker reported a hung or slow disk, or metadata that does not advance.
     BrokerDegraded = 26,
+    /// The broker reported its replica as damaged.
+    ReplicaDamaged = 27,
+    /// The broker stopped reporting its replica as damaged.
+    DamageEnded = 28,
 }
 
 impl ChangeCause {
-    const ALL: [Self; 26] = [
+    const ALL: [Self; 28] = [
         Self::ConnectionRefused,
         Self::BrokerUnresponsive,
         Self::SessionExpired,
@@ -89,6 +93,8 @@ impl ChangeCause {
         Self::BalancerMove,
         Self::BalancerCanceled,
         Self::BrokerDegraded,
+        Self::ReplicaDamaged,
+        Self::DamageEnded,
     ];
 
     /// Decodes a record's `cause`. Returns `None` if it has none, or one of a later release.

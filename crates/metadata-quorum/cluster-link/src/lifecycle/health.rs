@@ -2,9 +2,10 @@
 
 use std::sync::{Arc, OnceLock};
 
-use model::{MetadataStatus, Offset};
+use model::{MetadataStatus, Offset, PartitionIndex, TopicId};
 use quorum::Observer;
 use tokio::time::Instant;
+use wire::broker_damage::DamageReport;
 use wire::broker_health::HealthReport;
 use wire::messages::BrokerHeartbeatRequest;
 
@@ -14,14 +15,26 @@ use super::{BrokerLifecycle, BrokerState};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReportedHealth {
     report: HealthReport,
+    damage: DamageReport,
     pub(super) accepts_fencing: bool,
 }
 
 impl BrokerState {
     /// Reports the broker's health. If it `accepts_fencing`, a controller that cannot demote it is asked to fence it.
     pub fn report_health(&self, report: HealthReport, accepts_fencing: bool) {
-        let health = ReportedHealth { report, accepts_fencing };
-        self.health.send_if_modified(|current| std::mem::replace(current, health) != *current);
+        self.health.send_if_modified(|current| {
+            let has_changed = current.report != report || current.accepts_fencing != accepts_fencing;
+            (current.report, current.accepts_fencing) = (report, accepts_fencing);
+            has_changed
+        });
+    }
+
+    /// Reports whether this broker's replica of a partition is damaged. A change causes a heartbeat at once.
+    pub fn report_damage(&self, partition: (TopicId, PartitionIndex), is_damaged: bool) {
+        self.health.send_if_modified(|current| {
+            let damaged = &mut current.damage.partitions;
+            if is_damaged { damaged.insert(partition) } else { damaged.remove(&partition) }
+        });
     }
 
     /// Returns the reason in the last report, if the broker is degraded.
@@ -68,6 +81,9 @@ impl BrokerLifecycle {
     pub(super) fn add_health(&mut self, request: BrokerHeartbeatRequest) -> BrokerHeartbeatRequest {
         let is_ignored = self.confirmations.borrow().ignores_health();
         let health = self.health.borrow_and_update();
-        health.report.add_to(request).with_want_fence(is_ignored && health.accepts_fencing)
+        health
+            .report
+            .add_to(health.damage.add_to(request))
+            .with_want_fence(is_ignored && health.accepts_fencing)
     }
 }

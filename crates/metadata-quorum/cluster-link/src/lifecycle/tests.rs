@@ -11,6 +11,7 @@ use net::pipe::PipeNetwork;
 use quorum::{Blocking, ControllerSource, Observer, ObserverOptions, QuorumTuning};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use wire::broker_damage::DamageReport;
 use wire::broker_health::HealthReport;
 use wire::messages::{BrokerHeartbeatRequest, BrokerRegistrationResponse};
 
@@ -86,6 +87,20 @@ async fn only_a_controller_that_cannot_demote_is_asked_to_fence() {
         broker.report_health(HealthReport::default(), accepts_fencing);
         assert_eq!(lifecycle.add_health(BrokerHeartbeatRequest::default()).want_fence, expected);
         assert_eq!(lifecycle.reporter().wants_fencing(), accepts_fencing);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_change_of_the_damage_causes_a_heartbeat() {
+    let (mut lifecycle, broker, _senders) = new_broker(None);
+    let key = (Uuid::from_u128(7), model::PartitionIndex::new(0));
+    for (is_damaged, is_prompt) in [(false, false), (true, true), (true, false), (false, true)] {
+        broker.report_damage(key, is_damaged);
+        broker.report_health(HealthReport::default(), false);
+        let changed = tokio::time::timeout(Duration::from_secs(1), lifecycle.health.changed()).await;
+        assert_eq!(changed.is_ok(), is_prompt);
+        let request = lifecycle.add_health(BrokerHeartbeatRequest::default());
+        assert_eq!(DamageReport::of(&request).is_intact(key), !is_damaged);
     }
 }
 

@@ -56,6 +56,7 @@ pub(super) fn may_start(
         None => false,
     };
     fits && view.is_healthy(to)
+        && !partition.damaged_replicas().contains(&to)
         && partition.leader.is_some()
         && !partition.is_reassigning()
         && (is_urgent || partition.isr.len() == partition.replicas.len())

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use metadata::BrokerRegistration;
 use model::{BrokerEpoch, DirectoryId, ErrorCode, NodeId, Offset};
 use record_schemas::metadata::{ChangeCause, MetadataRecord};
+use wire::broker_damage::DamageReport;
 use wire::broker_health::{self, HealthReport};
 use wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, from_wire_uuid};
 
@@ -111,6 +112,7 @@ pub fn decide(
     update_cordoned_dirs(view, broker, request, &mut records);
     records.extend(crate::agreed_settings::complete_registration(broker, request));
     demote::handle_report(view, broker, HealthReport::of(request), &mut records);
+    demote::damage::handle_report(view, broker, &DamageReport::of(request), &mut records);
     let session_update = if starts_shutdown {
         let last = i64::try_from(records.len()).expect("the record count fits in an i64") - 1;
         SessionUpdate::ControlledShutdown {

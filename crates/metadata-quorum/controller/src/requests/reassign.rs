@@ -44,6 +44,11 @@ pub enum ReassignError {
         "Unable to revert partition assignment for {0}:{1} because it would require an unclean leader election."
     )]
     Unclean(String, i32),
+    /// Canceling would remove an ISR member, and leave only damaged ones.
+    #[error(
+        "Unable to revert partition assignment for {0}:{1} until a damaged original replica is repaired."
+    )]
+    Damaged(String, i32),
     /// The replication factor would change, and the request does not allow that.
     #[error("The replication factor is changed from {current} to {requested}")]
     ReplicationFactor {
@@ -63,7 +68,7 @@ impl ReassignError {
         match self {
             Self::UnknownTopic(_) | Self::UnknownPartition(..) => ErrorCode::UnknownTopicOrPartition,
             Self::NotReassigning => ErrorCode::NoReassignmentInProgress,
-            Self::Unclean(..) | Self::Layout(_) => ErrorCode::InvalidReplicaAssignment,
+            Self::Unclean(..) | Self::Damaged(..) | Self::Layout(_) => ErrorCode::InvalidReplicaAssignment,
             Self::ReplicationFactor { .. } => ErrorCode::InvalidReplicationFactor,
         }
     }
@@ -136,6 +141,10 @@ fn reassign(
             change.isr.retain(remains);
             if change.isr.is_empty() && !view.unclean_allowed(name) {
                 return Err(ReassignError::Unclean(name.to_owned(), index));
+            }
+            let shrinks_isr = (1..partition.isr.len()).contains(&change.isr.len());
+            if shrinks_isr && change.isr.iter().all(|node| change.damaged.contains(node)) {
+                return Err(ReassignError::Damaged(name.to_owned(), index));
             }
             change.removing.clear();
             change.adding.clear();

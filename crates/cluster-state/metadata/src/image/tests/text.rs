@@ -110,6 +110,7 @@ fn partition(args: &LineArgs<'_>) -> PartitionRecord {
         restart_epoch: Default::default(),
         restore: None,
         balancer_move: None,
+        damaged_replicas: Vec::new(),
     }
 }
 
