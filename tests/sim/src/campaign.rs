@@ -257,6 +257,7 @@ fn required_odd_fault(mutant: Mutant) -> Option<OddFault> {
         Mutant::OwnClockExpires => OddFault::ClockAhead,
         Mutant::SlowestClockWins => OddFault::ClockBehind,
         Mutant::HungBrokerLeads | Mutant::HungControllerLeads => OddFault::DiskStuck,
+        Mutant::SlowDiskLeads => OddFault::WritesSlow,
         Mutant::StaleMetadataDeletes => OddFault::MetadataStale,
         Mutant::RemoteSegmentsBypassTrash | Mutant::ReassignedLogErased => OddFault::Drained,
         Mutant::RestartedLeaderTrusted => OddFault::VolumeRolledBack,

@@ -201,6 +201,8 @@ mutants! {
     HungBrokerLeads,
     /// A controller whose disk hangs stays the leader of the metadata quorum.
     HungControllerLeads,
+    /// A broker whose disk is slow stays a leader and an ISR member.
+    SlowDiskLeads,
     /// A broker always treats its metadata as current.
     StaleMetadataDeletes,
     /// Expired remote segments are deleted without a trash entry.

@@ -55,6 +55,7 @@ fn bugs_of_the_safeguards_are_caught() {
         Mutant::SlowestClockWins,
         Mutant::HungBrokerLeads,
         Mutant::HungControllerLeads,
+        Mutant::SlowDiskLeads,
         Mutant::StaleMetadataDeletes,
         Mutant::RemoteSegmentsBypassTrash,
         Mutant::ReassignedLogErased,

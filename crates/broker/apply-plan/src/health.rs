@@ -16,6 +16,8 @@
 
 use std::time::Duration;
 
+use crate::slow_disk::DiskSpeed;
+
 /// The time from which a blocked connection thread counts as a wait. Load delays a write to the page cache far less than a sync.
 pub const BLOCKED_MIN: Duration = Duration::from_secs(3);
 /// Consecutive checks with a blocked thread that make a stall.
@@ -32,10 +34,6 @@ const STALLED_CHECKS: u32 = 10;
 const DEMOTION_CHECKS: u32 = 15;
 /// Checks for which a broker stays degraded after a stall. It learns meanwhile what has changed.
 const RECOVERY_CHECKS: u32 = 15;
-/// A disk is slow from this many waits in 64 checks, as with syncs of 2 s, until it has fewer than half as many.
-const SLOW_CHECKS: u32 = 32;
-/// The waits in 64 checks before a demotion, as with syncs of 5 s.
-const SLOW_DEMOTION_CHECKS: u32 = 44;
 /// Checks without a follower's fetch after which the followers are presumed to have another leader.
 const UNFOLLOWED_CHECKS: u32 = 3;
 /// The disconnects in one stall. The first may precede a late demotion, but each retry of a client can block another thread.
@@ -46,6 +44,8 @@ const DISCONNECTS_MAX: u32 = 3;
 pub struct Waits {
     /// The probe of each log directory, and then that of a separate metadata directory.
     pub dirs: Vec<bool>,
+    /// The speed of each log directory.
+    pub speeds: Vec<DiskSpeed>,
     /// The fetch of the metadata log.
     pub fetch: bool,
     /// The applier.
@@ -67,7 +67,7 @@ pub enum DegradedCause {
     FetchStalled,
     /// The applier makes no progress.
     ApplierStalled,
-    /// A log directory's IO has been slow for about a minute.
+    /// A log directory's writes are slow, or were recently.
     SlowDir(usize),
 }
 
@@ -119,7 +119,6 @@ struct Activity {
     waits: u64,
     /// The remaining checks for which it counts as stalled.
     recovery_checks: u32,
-    is_slow: bool,
 }
 
 impl DegradedCause {
@@ -150,6 +149,7 @@ impl ProgressHistory {
     /// Adds a check. Returns `None` if the broker is healthy.
     pub fn check(&mut self, waits: &Waits) -> Option<Degradation> {
         assert_eq!(waits.dirs.len(), self.dirs.len(), "every directory is checked");
+        assert_eq!(waits.speeds.len(), self.log_dirs, "every log directory has a speed");
         self.threads.add(waits.threads, BLOCKED_CHECKS);
         // A probe that waits beside a blocked thread names the disk.
         let dir_checks =
@@ -162,17 +162,18 @@ impl ProgressHistory {
         self.followers.add(waits.followers, STALLED_CHECKS);
         self.catch_up_checks = self.catch_up_checks.saturating_sub(1);
 
-        let cause = self.cause()?;
+        let cause = self.cause(&waits.speeds)?;
         let (log_dirs, metadata_dir) = (&self.dirs[..self.log_dirs], self.dirs[self.metadata_dir]);
         // A blocked thread holds a partition lock, for which the applier will wait.
         let metadata = [metadata_dir, self.fetch, self.applier, self.threads];
         let lacks_metadata = metadata.iter().any(Activity::is_stalled);
-        let is_affected =
-            |dir: &usize| lacks_metadata || log_dirs[*dir].is_stalled() || log_dirs[*dir].is_slow;
+        let is_affected = |dir: &usize| {
+            lacks_metadata || log_dirs[*dir].is_stalled() || waits.speeds[*dir] != DiskSpeed::Normal
+        };
         let has_waited = |checks| log_dirs.iter().chain(&metadata).any(|it| it.has_waited(checks));
         let is_blocked = self.threads.has_waited(BLOCKED_DEMOTION_CHECKS);
         let wants_demotion =
-            is_blocked || has_waited(DEMOTION_CHECKS) || log_dirs.iter().any(Activity::is_too_slow);
+            is_blocked || has_waited(DEMOTION_CHECKS) || waits.speeds.contains(&DiskSpeed::Outlier);
         if wants_demotion && lacks_metadata {
             self.catch_up_checks = CATCH_UP_CHECKS;
         }
@@ -191,7 +192,7 @@ impl ProgressHistory {
         })
     }
 
-    fn cause(&self) -> Option<DegradedCause> {
+    fn cause(&self, speeds: &[DiskSpeed]) -> Option<DegradedCause> {
         if let Some(dir) = self.dirs.iter().position(Activity::is_stalled) {
             Some(DegradedCause::HungDir(dir))
         } else if self.threads.is_stalled() {
@@ -201,7 +202,7 @@ impl ProgressHistory {
         } else if self.applier.is_stalled() {
             Some(DegradedCause::ApplierStalled)
         } else {
-            self.dirs[..self.log_dirs].iter().position(|dir| dir.is_slow).map(DegradedCause::SlowDir)
+            speeds.iter().position(|speed| *speed != DiskSpeed::Normal).map(DegradedCause::SlowDir)
         }
     }
 }
@@ -223,16 +224,11 @@ impl ClientDisconnects {
 impl Activity {
     fn add(&mut self, has_waited: bool, stalled_checks: u32) {
         self.waits = (self.waits << 1) | u64::from(has_waited);
-        if self.waits.trailing_zeros() >= RECOVERY_CHECKS {
-            self.waits = 0;
-        }
         self.recovery_checks = if self.has_waited(stalled_checks) {
             RECOVERY_CHECKS
         } else {
             self.recovery_checks.saturating_sub(1)
         };
-        let limit = if self.is_slow { SLOW_CHECKS / 2 } else { SLOW_CHECKS };
-        self.is_slow = self.waits.count_ones() >= limit;
     }
 
     /// Whether it waited at each of the last `checks`.
@@ -243,23 +239,23 @@ impl Activity {
     fn is_stalled(&self) -> bool {
         self.recovery_checks > 0
     }
-
-    fn is_too_slow(&self) -> bool {
-        self.has_waited(2) && self.waits.count_ones() >= SLOW_DEMOTION_CHECKS
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{ClientDisconnects, Degradation, ProgressHistory, Waits};
+    use super::{ClientDisconnects, Degradation, DiskSpeed, ProgressHistory, Waits};
 
     /// Each phase repeats a pattern of checks. A check names what waits: the log directories `0` and `1`, the metadata
-    /// directory `m`, the fetch `f`, the applier `a`, a thread `t`, and `u` for no followers.
+    /// directory `m`, the fetch `f`, the applier `a`, a thread `t`, and `u` for no followers. Directory 0 may be slow `s`
+    /// or an outlier `o`.
     fn state(phases: &[(&str, usize)]) -> Option<Degradation> {
         let (mut history, mut state) = (ProgressHistory::new(2, 2), None);
         for &(pattern, times) in phases {
             for names in std::iter::repeat_n(pattern, times).flat_map(str::split_whitespace) {
+                let slow = if names.contains('s') { DiskSpeed::Slow } else { DiskSpeed::Normal };
+                let speed = if names.contains('o') { DiskSpeed::Outlier } else { slow };
                 state = history.check(&Waits {
+                    speeds: vec![speed, DiskSpeed::Normal],
                     dirs: ['0', '1', 'm'].map(|dir| names.contains(dir)).to_vec(),
                     fetch: names.contains('f'),
                     applier: names.contains('a'),
@@ -308,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_slow_disk_is_never_hung() {
-        assert!(state(&[("- - 0 0 0 0 0 0", 20)]).is_some_and(|it| it.wants_demotion && !it.is_hung));
+        assert!(state(&[("o o 0o 0o 0o 0o 0o 0o", 20)]).is_some_and(|it| it.wants_demotion && !it.is_hung));
         assert!(state(&[("0", 20)]).is_some_and(|it| it.is_hung));
     }
 
@@ -349,9 +345,13 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_directory_is_judged_over_a_minute() {
-        check(&[("- - 0 0 0 0 0 0", 4)], "healthy");
-        check(&[("- - 0 0 0", 100)], "SlowDir(0) [0]");
-        check(&[("- - 0 0 0 0 0 0", 8)], "SlowDir(0) [0] demote");
+    fn a_slow_directory_affects_only_its_own_replicas() {
+        check(&[("s", 1)], "SlowDir(0) [0]");
+        check(&[("o", 1)], "SlowDir(0) [0] demote");
+    }
+
+    #[test]
+    fn a_stall_takes_precedence_over_a_slow_directory() {
+        assert!(state(&[("st", 2)]).is_some_and(|it| it.cause.is_stall()));
     }
 }

@@ -24,6 +24,7 @@ pub mod placement;
 pub mod removal;
 pub mod restore;
 pub mod role;
+pub mod slow_disk;
 pub mod step;
 #[cfg(test)]
 mod testing;

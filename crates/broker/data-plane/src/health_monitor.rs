@@ -10,8 +10,10 @@ use apply_plan::fencing::SelfFencing;
 use apply_plan::health::{
     BLOCKED_MIN, ClientDisconnects, Degradation, DegradedCause, ProgressHistory, Waits,
 };
+use apply_plan::slow_disk::{DiskSpeed, LatencyHistory, PeerDisks};
 use model::{MetadataStatus, Offset, is_planted};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use wire::broker_health::HealthReport;
 
 use crate::DataPlane;
@@ -27,6 +29,8 @@ struct HealthMonitor {
     /// The log directories, and then a separate metadata directory.
     probes: Vec<DirProbe>,
     history: ProgressHistory,
+    /// One for each log directory.
+    latencies: Vec<LatencyHistory>,
     fencing: SelfFencing,
     disconnects: ClientDisconnects,
     /// The end of the published metadata at the last check.
@@ -88,7 +92,7 @@ pub async fn run(plane: Arc<PlaneState>) {
         let waits = monitor.observe();
         let degradation = monitor.history.check(&waits);
         if !is_planted!(HungBrokerLeads) {
-            monitor.publish(degradation);
+            monitor.publish(degradation, &waits.speeds);
         }
     }
 }
@@ -104,6 +108,7 @@ impl HealthMonitor {
         }
         let probes = dirs.into_iter().map(|dir| DirProbe { dir, running: None, pause_checks: 0 }).collect();
         Self {
+            latencies: vec![LatencyHistory::default(); plane.dirs.all.len()],
             plane,
             probes,
             history,
@@ -114,6 +119,7 @@ impl HealthMonitor {
     }
 
     fn observe(&mut self) -> Waits {
+        let speeds = self.check_speeds();
         let plane = &self.plane;
         let published = plane.options.published.get().end_offset;
         let has_fetched = std::mem::replace(&mut self.published, published) != published;
@@ -129,8 +135,9 @@ impl HealthMonitor {
         let probes = self.probes.iter_mut().enumerate();
         Waits {
             dirs: probes
-                .map(|(dir, probe)| !plane.dirs.failed.contains(dir) && probe.advance(plane, may_pause))
+                .map(|(dir, probe)| !plane.dirs.failed.contains(dir) && probe.advance(plane, dir, may_pause))
                 .collect(),
+            speeds,
             fetch: has_caught_up && is_behind && !has_fetched,
             applier: has_caught_up && has_work && !has_applied,
             threads: has_peers && stall >= BLOCKED_MIN,
@@ -138,9 +145,28 @@ impl HealthMonitor {
         }
     }
 
-    fn publish(&mut self, degradation: Option<Degradation>) {
+    /// Compares each log directory with the other brokers, and reports the highest latency for their comparisons.
+    fn check_speeds(&mut self) -> Vec<DiskSpeed> {
+        let (plane, broker) = (&self.plane, &self.plane.options.broker);
+        let peers = PeerDisks {
+            latency: broker.peer_write_latency(),
+            are_most_degraded: plane.options.published.get().image.are_most_brokers_degraded(),
+        };
+        let mut speeds = Vec::with_capacity(self.latencies.len());
+        for (dir, history) in self.latencies.iter_mut().enumerate() {
+            let speed = history.check(plane.health.take_slowest_write(dir), peers);
+            let is_ignored = plane.dirs.failed.contains(dir) || is_planted!(SlowDiskLeads);
+            speeds.push(if is_ignored { DiskSpeed::Normal } else { speed });
+        }
+        broker.report_write_latency(
+            self.latencies.iter().map(LatencyHistory::latency).max().unwrap_or_default(),
+        );
+        speeds
+    }
+
+    fn publish(&mut self, degradation: Option<Degradation>, speeds: &[DiskSpeed]) {
         let (plane, node) = (&self.plane, self.plane.options.node);
-        let report = degradation.as_ref().map(|it| self.report(it)).unwrap_or_default();
+        let report = degradation.as_ref().map(|it| self.report(it, speeds)).unwrap_or_default();
         if plane.options.broker.degraded_reason().unwrap_or_default() != report.reason {
             if degradation.is_some() {
                 tracing::warn!(%node, "this broker is degraded: {}; run `kastle doctor`", report.reason);
@@ -168,11 +194,16 @@ impl HealthMonitor {
         }
     }
 
-    fn report(&self, degradation: &Degradation) -> HealthReport {
+    fn report(&self, degradation: &Degradation, speeds: &[DiskSpeed]) -> HealthReport {
         let path = |dir: usize| self.probes[dir].dir.display();
-        let reason = match degradation.cause {
+        // Slow writes also block threads, and the operator needs to know the disk.
+        let cause = match (degradation.cause, speeds.iter().position(|it| *it != DiskSpeed::Normal)) {
+            (DegradedCause::ThreadBlocked, Some(dir)) => DegradedCause::SlowDir(dir),
+            (cause, _) => cause,
+        };
+        let reason = match cause {
             DegradedCause::HungDir(dir) => format!("the disk of {} does not complete writes", path(dir)),
-            DegradedCause::SlowDir(dir) => format!("the disk of {} takes seconds for each write", path(dir)),
+            DegradedCause::SlowDir(dir) => format!("the disk of {} is slow, or was recently", path(dir)),
             DegradedCause::ThreadBlocked => "a connection thread is blocked, probably by a disk".to_owned(),
             DegradedCause::FetchStalled => {
                 "its metadata log does not advance, although the controller's does".to_owned()
@@ -193,7 +224,7 @@ impl HealthMonitor {
 
 impl DirProbe {
     /// Starts or collects a probe. Returns whether one from an earlier check is still running.
-    fn advance(&mut self, plane: &PlaneState, may_pause: bool) -> bool {
+    fn advance(&mut self, plane: &Arc<PlaneState>, index: usize, may_pause: bool) -> bool {
         match &self.running {
             Some(running) if !running.is_finished() => {
                 self.pause_checks = 0;
@@ -205,7 +236,12 @@ impl DirProbe {
                 self.pause_checks = SINGLE_BROKER_PAUSE_CHECKS;
                 let (disk, dir) = (plane.dirs.disk.clone(), self.dir.clone());
                 let probe = plane.options.blocking.run(move || log::dirs::probe::run(disk.as_ref(), &dir));
-                self.running = Some(plane.tasks.spawn("the probe of a log directory", probe));
+                let (shared, started) = (plane.clone(), Instant::now());
+                let timed = async move {
+                    probe.await;
+                    shared.health.record_write(index, started);
+                };
+                self.running = Some(plane.tasks.spawn("the probe of a log directory", timed));
             }
         }
         false
@@ -250,6 +286,25 @@ mod tests {
                 let errors = [0, 1].map(|index| plane.find(&metadata.image, TOPIC, index).err());
                 assert_eq!(errors, [is_replaced.then_some(ErrorCode::NotLeaderOrFollower), None]);
             }
+        });
+    }
+
+    #[test]
+    fn slow_appends_mark_their_directory_although_its_probes_are_fast() {
+        run(async {
+            let harness = Harness::open(&disk(), true).await;
+            for _ in 0..15 {
+                let started = tokio::time::Instant::now();
+                tokio::time::sleep(2 * INTERVAL).await;
+                harness.data.plane.health.record_write(0, started);
+            }
+            assert!(
+                harness
+                    .data
+                    .plane
+                    .health
+                    .is_degraded(|it| it.cause == DegradedCause::SlowDir(0) && it.dirs == [0])
+            );
         });
     }
 

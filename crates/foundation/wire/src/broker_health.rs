@@ -1,5 +1,8 @@
 //! A broker's health and the end of the committed metadata, in tagged fields of BrokerHeartbeat. Kafka ignores them.
 
+use std::time::Duration;
+
+use bytes::Bytes;
 use model::{DirectoryId, Offset, Uuid};
 
 use crate::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
@@ -15,6 +18,10 @@ model::private_tags! {
     COMMITTED_METADATA: i32 = 19303 in ["BrokerHeartbeatResponse"];
     /// Present while the broker is hung.
     IS_HUNG: i32 = 19304 in ["BrokerHeartbeatRequest"];
+    /// The write latency of the broker's slowest log directory in milliseconds, four bytes. Absent if it is negligible.
+    WRITE_LATENCY: i32 = 19341 in ["BrokerHeartbeatRequest"];
+    /// The median of that latency over the other active brokers.
+    PEER_WRITE_LATENCY: i32 = 19342 in ["BrokerHeartbeatResponse"];
 }
 
 /// Limits a reason, which the controller stores in the metadata.
@@ -78,4 +85,39 @@ pub fn with_committed(mut response: BrokerHeartbeatResponse, end: Offset) -> Bro
 pub fn committed(response: &BrokerHeartbeatResponse) -> Option<Offset> {
     let field: &[u8] = response.unknown_tagged_fields.get(&COMMITTED_METADATA)?;
     Offset::from_wire(i64::from_be_bytes(field.try_into().ok()?))
+}
+
+/// Adds the broker's write latency to `request`.
+pub fn with_write_latency(mut request: BrokerHeartbeatRequest, latency: Duration) -> BrokerHeartbeatRequest {
+    request.unknown_tagged_fields.extend(encode_latency(latency).map(|field| (WRITE_LATENCY, field)));
+    request
+}
+
+/// Returns the broker's write latency, or zero.
+pub fn write_latency(request: &BrokerHeartbeatRequest) -> Duration {
+    decode_latency(request.unknown_tagged_fields.get(&WRITE_LATENCY))
+}
+
+/// Adds the write latency of the other brokers to `response`.
+pub fn with_peer_write_latency(
+    mut response: BrokerHeartbeatResponse,
+    latency: Duration,
+) -> BrokerHeartbeatResponse {
+    response.unknown_tagged_fields.extend(encode_latency(latency).map(|field| (PEER_WRITE_LATENCY, field)));
+    response
+}
+
+/// Returns the write latency of the other brokers, or zero.
+pub fn peer_write_latency(response: &BrokerHeartbeatResponse) -> Duration {
+    decode_latency(response.unknown_tagged_fields.get(&PEER_WRITE_LATENCY))
+}
+
+fn encode_latency(latency: Duration) -> Option<Bytes> {
+    let ms = u32::try_from(latency.as_millis()).unwrap_or(u32::MAX);
+    (ms > 0).then(|| Bytes::copy_from_slice(&ms.to_be_bytes()))
+}
+
+fn decode_latency(field: Option<&Bytes>) -> Duration {
+    let ms = field.and_then(|it| it.first_chunk::<4>()).map_or(0, |it| u32::from_be_bytes(*it));
+    Duration::from_millis(u64::from(ms))
 }

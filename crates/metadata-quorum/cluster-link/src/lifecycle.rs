@@ -86,6 +86,7 @@ pub struct BrokerState {
     last_unfenced: watch::Receiver<Option<Instant>>,
     confirmations: watch::Receiver<Confirmations>,
     health: watch::Sender<ReportedHealth>,
+    peer_latency: watch::Receiver<Duration>,
 }
 
 impl BrokerState {
@@ -194,6 +195,7 @@ pub struct BrokerLifecycle {
     /// Fetches the metadata log, unless this node is a controller.
     observer: Weak<OnceLock<Observer>>,
     health: watch::Receiver<ReportedHealth>,
+    peer_latency: watch::Sender<Duration>,
     /// Rate-limits the warning for rejected heartbeats. Without a quorum majority, every heartbeat is
     /// rejected.
     rejections: LogLimiter,
@@ -264,6 +266,7 @@ impl BrokerLifecycle {
         let (confirmations_tx, confirmations) =
             watch::channel(Confirmations::new(timeouts.heartbeat_interval));
         let (health, health_rx) = watch::channel(ReportedHealth::default());
+        let (peer_latency_tx, peer_latency) = watch::channel(Duration::ZERO);
         let lifecycle = Self {
             description,
             link,
@@ -279,10 +282,11 @@ impl BrokerLifecycle {
             confirmations: confirmations_tx,
             observer: Weak::new(),
             health: health_rx,
+            peer_latency: peer_latency_tx,
             rejections: LogLimiter::default(),
             shutdown,
         };
-        (lifecycle, BrokerState { registration, last_unfenced, confirmations, health })
+        (lifecycle, BrokerState { registration, last_unfenced, confirmations, health, peer_latency })
     }
 
     /// Reports the last shutdown as unclean, because data stored at that time is missing.
@@ -535,6 +539,7 @@ impl BrokerLifecycle {
                 if !ErrorCode::from_code(response.error_code).is_error() {
                     self.reported_dirs
                         .send_if_modified(|reported| std::mem::replace(reported, offline.clone()) != offline);
+                    self.peer_latency.send_replace(broker_health::peer_write_latency(&response));
                     let committed = broker_health::committed(&response);
                     if committed.is_some() || !response.is_fenced {
                         self.confirm_metadata(requested_at, committed);

@@ -12,6 +12,8 @@
 
 pub(crate) mod damage;
 
+use std::time::Duration;
+
 use metadata::BrokerRegistration;
 use model::NodeId;
 use record_schemas::metadata::{ChangeCause, MetadataRecord};
@@ -44,6 +46,14 @@ pub(crate) fn handle_report(
         demote(view, broker.id, report.is_hung, records);
         set_cause(records, ChangeCause::BrokerDegraded, Some(broker.id));
     }
+}
+
+/// Returns the upper median of the write latencies of the active brokers other than `node`.
+pub(crate) fn peer_write_latency(view: &ControllerView<'_>, node: NodeId) -> Duration {
+    let peers = view.image.brokers().filter(|peer| peer.id != node && is_active(peer));
+    let mut latencies: Vec<_> = peers.map(|peer| view.sessions.write_latency(peer.id, peer.epoch)).collect();
+    latencies.sort_unstable();
+    latencies.get(latencies.len() / 2).copied().unwrap_or_default()
 }
 
 fn demote(view: &ControllerView<'_>, node: NodeId, is_hung: bool, records: &mut Vec<MetadataRecord>) {

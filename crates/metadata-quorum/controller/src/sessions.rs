@@ -22,6 +22,8 @@ pub enum SessionUpdate {
         epoch: BrokerEpoch,
         /// The metadata offset that the broker has replayed, if it reported one.
         metadata_offset: Option<Offset>,
+        /// The write latency that it reported, or zero.
+        write_latency: Duration,
         /// The time of the request.
         time: Millis,
     },
@@ -48,12 +50,20 @@ pub enum SessionUpdate {
     },
 }
 
+impl SessionUpdate {
+    /// Returns the update for a registration, which reports neither an offset nor a latency.
+    pub(crate) fn registered(broker: NodeId, epoch: BrokerEpoch, time: Millis) -> Self {
+        Self::Heartbeat { broker, epoch, metadata_offset: None, write_latency: Duration::ZERO, time }
+    }
+}
+
 #[derive(Clone, Copy, Debug)]
 struct BrokerSession {
     epoch: BrokerEpoch,
     /// `None` if the broker is known to be dead.
     last_contact: Option<Millis>,
     metadata_offset: Option<Offset>,
+    write_latency: Duration,
     shutdown_offset: Option<Offset>,
     fenced_at: Option<Offset>,
 }
@@ -74,10 +84,11 @@ impl BrokerSessions {
     /// Applies an update from a decision.
     pub fn apply(&mut self, update: SessionUpdate) {
         match update {
-            SessionUpdate::Heartbeat { broker, epoch, metadata_offset, time: at } => {
+            SessionUpdate::Heartbeat { broker, epoch, metadata_offset, write_latency, time: at } => {
                 let session = self.session_mut(broker, epoch);
                 session.last_contact = Some(at);
                 session.metadata_offset = session.metadata_offset.max(metadata_offset);
+                session.write_latency = write_latency;
             }
             SessionUpdate::ControlledShutdown { broker, epoch, offset, time: at } => {
                 let session = self.session_mut(broker, epoch);
@@ -105,6 +116,7 @@ impl BrokerSessions {
             epoch,
             last_contact: Some(self.started_at),
             metadata_offset: None,
+            write_latency: Duration::ZERO,
             shutdown_offset: None,
             fenced_at: None,
         };
@@ -140,6 +152,11 @@ impl BrokerSessions {
         self.get(broker, epoch)?.metadata_offset
     }
 
+    /// Returns the write latency that this registration has last reported, or zero.
+    pub fn write_latency(&self, broker: NodeId, epoch: BrokerEpoch) -> Duration {
+        self.get(broker, epoch).map_or(Duration::ZERO, |session| session.write_latency)
+    }
+
     /// Returns the offset that this registration must replay before it is unfenced, if it was fenced for
     /// being unresponsive.
     pub fn fenced_at(&self, broker: NodeId, epoch: BrokerEpoch) -> Option<Offset> {
@@ -168,6 +185,7 @@ mod tests {
             broker,
             epoch,
             metadata_offset: Offset::from_wire(offset),
+            write_latency: Duration::ZERO,
             time: Millis::new(at),
         }
     }

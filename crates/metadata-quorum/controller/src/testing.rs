@@ -9,6 +9,7 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use metadata::{Image, MetadataDelta};
 use model::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, Timestamp, TopicId, Uuid};
@@ -138,6 +139,7 @@ impl TestCluster {
             broker,
             epoch,
             metadata_offset: Offset::from_wire(offset),
+            write_latency: Duration::ZERO,
             time: self.now,
         };
         self.sessions.apply(update);

@@ -1,4 +1,4 @@
-//! Hung disks. Healthy brokers take over, and neither a shared cause nor a missing controller demotes a broker.
+//! Hung and slow disks. Healthy brokers take over, and neither a shared cause nor a missing controller demotes a broker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,6 +59,47 @@ fn a_hung_leader_is_demoted_and_reported_and_recovers_by_itself() {
         assert_eq!(state(&cluster, 2), (Some(MetadataStatus::Current), false));
         cluster.stop_all().await;
     });
+}
+
+/// Makes each operation on the disks of brokers 1 to 3 take about these milliseconds, for a minute.
+async fn slow_down(cluster: &Cluster, latencies_ms: [u64; 3]) {
+    for _ in 0..600 {
+        for (id, ms) in (1..).zip(latencies_ms) {
+            cluster.hang_disk(id, Duration::from_millis(ms));
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+#[test]
+fn a_slow_leader_is_demoted_within_a_minute_and_does_not_return_at_once() {
+    run(async {
+        let cluster = start().await;
+        slow_down(&cluster, [0, 2_100, 0]).await;
+        let client = cluster.client(1).await;
+        assert_eq!(leader_and_isr(&client, "t").await, "3 [1, 3]");
+        assert_eq!(leader_and_isr(&client, "single").await, "2 [2]");
+        assert_eq!(write(&cluster, 3, -1).await, Ok(0));
+
+        sleep(2 * SETTLED).await;
+        assert_eq!(leader_and_isr(&client, "t").await, "3 [1, 3]");
+        let reason = cluster.node(2).unready_degradation().expect("it is not ready");
+        assert!(reason.contains("the disk of") && reason.contains("is slow"), "{reason}");
+        sleep(2 * SETTLED).await;
+        wait_for_isr(&client, "t", "3 [1, 2, 3]").await;
+    });
+}
+
+#[test]
+fn a_slow_disk_with_similar_peers_is_only_reported() {
+    for peer_ms in [900, 2_200] {
+        run(async {
+            let cluster = start().await;
+            slow_down(&cluster, [0, 2_200, peer_ms]).await;
+            assert!(cluster.node(2).replication().is_degraded);
+            assert_eq!(leader_and_isr(&cluster.client(1).await, "t").await, "2 [1, 2, 3]");
+        });
+    }
 }
 
 #[test]

@@ -1,10 +1,13 @@
 //! The inputs and the result of the health monitor. No lock here is held during IO.
 
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use apply_plan::health::{Degradation, DegradedCause};
-use locks::{MutexGuard, watch};
+use apply_plan::slow_disk::RECORDED_MIN;
+use locks::{Mutex, MutexGuard, watch};
 use tokio::time::Instant;
 
 use crate::partitions::partition::{Partition, PartitionState};
@@ -25,6 +28,8 @@ pub struct BrokerHealth {
     /// A copy of [`Degradation::may_be_deposed`], which Produce requests read.
     may_be_deposed: AtomicBool,
     checked_at: watch::Sender<Option<Instant>>,
+    /// The slowest write to each directory since the last check.
+    slowest_writes: Mutex<BTreeMap<usize, Duration>>,
 }
 
 /// Records that something happened since the last check.
@@ -39,6 +44,21 @@ impl BrokerHealth {
             .store(degradation.as_ref().is_some_and(|it| it.may_be_deposed), Ordering::Relaxed);
         self.checked_at.send_replace(Some(Instant::now()));
         self.degradation.send_replace(degradation);
+    }
+
+    /// Records the latency of a write to `dir` that has just completed. A fast one takes no lock.
+    pub fn record_write(&self, dir: usize, started: Instant) {
+        let latency = started.elapsed();
+        if latency >= RECORDED_MIN {
+            let mut writes = self.slowest_writes.lock().unwrap_or_else(PoisonError::into_inner);
+            let slowest = writes.entry(dir).or_default();
+            *slowest = latency.max(*slowest);
+        }
+    }
+
+    /// Returns the latency of the slowest write to `dir` since the last call.
+    pub fn take_slowest_write(&self, dir: usize) -> Duration {
+        self.slowest_writes.lock().unwrap_or_else(PoisonError::into_inner).remove(&dir).unwrap_or_default()
     }
 
     /// Returns the time since the last check.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use core::net::IpAddr;
 
+use crate::health::degraded;
 use crate::health::observation::{AddressObservation, AddressOutcome, ClusterObservation, NodeObservation};
 use crate::health::report::{Check, HealthReport};
 use crate::text;
@@ -11,10 +12,15 @@ use crate::text;
 pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     report.input(Check::Addresses, None, &cluster.other_listeners);
     for node in cluster.nodes.iter().filter(|node| !cluster.is_down(node)) {
+        let is_degraded = degraded::reason(cluster, node).is_some();
         // The observer and a broker may both have tried an address.
         let mut reported = BTreeSet::new();
         for address in cluster.addresses.iter().filter(|address| address.node == node.id) {
-            if address.outcome != AddressOutcome::Reached && reported.insert((&address.host, address.port)) {
+            if is_degraded && matches!(address.outcome, AddressOutcome::Failed(_)) {
+                report.skip(Check::Addresses, Some(node.id), "a degraded node may be too slow to respond");
+            } else if address.outcome != AddressOutcome::Reached
+                && reported.insert((&address.host, address.port))
+            {
                 check_outcome(node, address, report);
             }
         }
@@ -84,4 +90,22 @@ fn check_own_listener(cluster: &ClusterObservation, report: &mut HealthReport) {
 fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost")
         || host.parse::<IpAddr>().is_ok_and(|it| it.is_loopback() || it.is_unspecified())
+}
+
+#[cfg(test)]
+mod tests {
+    use private_rpc::diagnosis::DegradedBroker;
+
+    use super::{AddressOutcome, ClusterObservation};
+    use crate::health::tests::check;
+
+    #[test]
+    fn the_timeout_of_a_degraded_broker_is_not_an_address_problem() {
+        let slow = |it: &mut ClusterObservation| {
+            let facts = it.nodes[1].facts.as_mut().expect("the node has facts");
+            facts.degraded_brokers.push(DegradedBroker { broker_id: 2, reason: "slow".to_owned() });
+            it.addresses[1].outcome = AddressOutcome::Failed("timed out".to_owned());
+        };
+        check(slow, "broker-degraded[2] ?addresses[2]");
+    }
 }

@@ -3,7 +3,7 @@
 
 use private_rpc::diagnosis::NodeFacts;
 
-use super::observation::ClusterObservation;
+use super::observation::{ClusterObservation, NodeObservation};
 use super::report::{Check, HealthReport};
 
 const FIX: &str = "check its disks, its kernel log and its connection to the controllers. It recovers by itself once \
@@ -13,15 +13,7 @@ const CONTROLLER_FIX: &str = "check that disk and the kernel log. The controller
 
 pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
     for node in cluster.nodes.iter().filter(|node| !cluster.is_down(node)) {
-        let reason_in = |facts: &NodeFacts| {
-            facts.degraded_brokers.iter().find(|it| it.broker_id == node.id).map(|it| it.reason.clone())
-        };
-        // The other nodes know only what the controller has stored.
-        let reason = match &node.facts {
-            Ok(facts) => reason_in(facts),
-            Err(_) => cluster.nodes.iter().filter_map(|other| other.facts.as_ref().ok()).find_map(reason_in),
-        };
-        if let Some(reason) = reason {
+        if let Some(reason) = reason(cluster, node) {
             let (role, code, fix) = if node.is_broker {
                 ("broker", "broker-degraded", FIX)
             } else {
@@ -30,5 +22,17 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
             let message = format!("{role} {} is degraded: {reason}", node.id);
             report.error((Check::Nodes, code), &[node.id], message, fix);
         }
+    }
+}
+
+/// Returns the reason why `node` is degraded, if it is.
+pub(super) fn reason(cluster: &ClusterObservation, node: &NodeObservation) -> Option<String> {
+    let reason_in = |facts: &NodeFacts| {
+        facts.degraded_brokers.iter().find(|it| it.broker_id == node.id).map(|it| it.reason.clone())
+    };
+    // The other nodes know only what the controller has stored.
+    match &node.facts {
+        Ok(facts) => reason_in(facts),
+        Err(_) => cluster.nodes.iter().filter_map(|other| other.facts.as_ref().ok()).find_map(reason_in),
     }
 }

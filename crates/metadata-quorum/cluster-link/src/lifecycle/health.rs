@@ -1,12 +1,13 @@
 //! Carries the broker's health to the controller, and the status of its metadata back.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use model::{MetadataStatus, Offset, PartitionIndex, TopicId};
 use quorum::Observer;
 use tokio::time::Instant;
 use wire::broker_damage::DamageReport;
-use wire::broker_health::HealthReport;
+use wire::broker_health::{self, HealthReport};
 use wire::messages::BrokerHeartbeatRequest;
 
 use super::{BrokerLifecycle, BrokerState};
@@ -16,6 +17,7 @@ use super::{BrokerLifecycle, BrokerState};
 pub(super) struct ReportedHealth {
     report: HealthReport,
     damage: DamageReport,
+    write_latency: Duration,
     pub(super) accepts_fencing: bool,
 }
 
@@ -35,6 +37,19 @@ impl BrokerState {
             let damaged = &mut current.damage.partitions;
             if is_damaged { damaged.insert(partition) } else { damaged.remove(&partition) }
         });
+    }
+
+    /// Sets the write latency for the next regular heartbeat.
+    pub fn report_write_latency(&self, latency: Duration) {
+        self.health.send_if_modified(|current| {
+            current.write_latency = latency;
+            false
+        });
+    }
+
+    /// Returns the median write latency of the other brokers, or zero if the controller has named none.
+    pub fn peer_write_latency(&self) -> Duration {
+        *self.peer_latency.borrow()
     }
 
     /// Returns the reason in the last report, if the broker is degraded.
@@ -81,6 +96,7 @@ impl BrokerLifecycle {
     pub(super) fn add_health(&mut self, request: BrokerHeartbeatRequest) -> BrokerHeartbeatRequest {
         let is_ignored = self.confirmations.borrow().ignores_health();
         let health = self.health.borrow_and_update();
+        let request = broker_health::with_write_latency(request, health.write_latency);
         health
             .report
             .add_to(health.damage.add_to(request))

@@ -79,7 +79,7 @@ fn demote(view: &ControllerView<'_>, key: TopicIdPartition, node: NodeId) -> Opt
     if !change.damaged.contains(&node) {
         change.damaged.push(node);
     }
-    let can_lead = |other, dir| other != node && view.can_lead(other, dir);
+    let can_lead = |other: NodeId, dir| other != node && view.can_lead(other, dir);
     change.build(key, can_lead, |other| view.default_dir(other)).map(MetadataRecord::from)
 }
 

@@ -123,7 +123,8 @@ pub fn decide(
         }
     } else {
         let metadata_offset = Offset::from_wire(request.current_metadata_offset);
-        SessionUpdate::Heartbeat { broker: node, epoch, metadata_offset, time: view.now }
+        let write_latency = broker_health::write_latency(request);
+        SessionUpdate::Heartbeat { broker: node, epoch, metadata_offset, write_latency, time: view.now }
     };
     let response = BrokerHeartbeatResponse::default()
         .with_is_caught_up(caught_up)
@@ -131,6 +132,7 @@ pub fn decide(
         .with_should_shut_down(target == BrokerControlState::ShutdownNow);
     // The response is sent only after all earlier decisions are committed.
     let response = broker_health::with_committed(response, view.next_offset);
+    let response = broker_health::with_peer_write_latency(response, demote::peer_write_latency(view, node));
     Ok(Decision::new(records, response).divisible().with_session_update(session_update))
 }
 

@@ -165,8 +165,7 @@ pub fn decide(
     let epoch = BrokerEpoch::new(record.broker_epoch);
     records.insert(position, MetadataRecord::from(record));
     let response = BrokerRegistrationResponse::default().with_broker_epoch(epoch.get());
-    let session_update =
-        SessionUpdate::Heartbeat { broker: node, epoch, metadata_offset: None, time: view.now };
+    let session_update = SessionUpdate::registered(node, epoch, view.now);
     let decision = Decision::new(records, response).with_session_update(session_update);
     Ok(if is_split { decision.divisible() } else { decision })
 }

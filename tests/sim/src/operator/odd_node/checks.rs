@@ -24,6 +24,8 @@ const INVENTORY_INTERVAL: Duration = Duration::from_secs(1);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(40);
 /// Time limit for a node with a stuck disk to lose its leaderships.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(40);
+/// Time limit for the demotion of a slow disk, which may also hold the metadata log of the active controller.
+const DEMOTION_TIMEOUT: Duration = Duration::from_secs(75);
 /// Time limit for a client's request, with its retries.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The causes of ordinary operation, which `kastle doctor` does not report.
@@ -129,6 +131,24 @@ impl OddNodeRun<'_> {
             led.first().map_or(Ok(()), |it| Err(format!("unavailable: node {node} still leads {it}")))
         };
         self.eventually(FAILOVER_TIMEOUT, leads_nothing).await
+    }
+
+    /// Waits until `node` is degraded, leads nothing, and is in no ISR that has two other members.
+    pub(super) async fn await_demotion(&self, node: NodeId) -> Step {
+        let is_demoted = || {
+            let metadata = self.operator.cluster.newest_metadata();
+            if metadata.is_some_and(|it| it.image.broker(node).is_some_and(|broker| !broker.is_degraded())) {
+                return Err(format!("node {node} is not reported as degraded"));
+            }
+            let mut delayed = self.partitions();
+            delayed.retain(|partition| {
+                let state = self.operator.state(partition);
+                state
+                    .is_some_and(|it| it.leader == Some(node) || (it.isr.contains(&node) && it.isr.len() > 2))
+            });
+            delayed.first().map_or(Ok(()), |it| Err(format!("node {node} still delays {it}")))
+        };
+        self.eventually(DEMOTION_TIMEOUT, is_demoted).await
     }
 
     /// Waits until every node has the metadata that is the newest now.

@@ -29,6 +29,8 @@ const WITHOUT_TRASH: &[FileEdit] = &[(model::TRASH_RETENTION_KEY, Some("0"))];
 
 /// The time for which a disk is stuck, unless its node is killed: above the limits of the checks meanwhile.
 const STUCK_TIME: Duration = Duration::from_secs(75);
+/// The duration of each operation of a slow disk.
+const SLOW_LATENCY: Duration = Duration::from_secs(2);
 /// Time limit for a broker to notice that no controller confirms its metadata.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// The retention that is raised. Records expire by it only after [`CONFIRMATION_TIMEOUT`].
@@ -57,6 +59,7 @@ impl OddNodeRun<'_> {
             OddFault::RollingChange => Box::pin(self.change_all_files()).await,
             OddFault::RetentionLowered => Box::pin(self.lower_retention()).await,
             OddFault::DiskStuck => Box::pin(self.hang_disk(node)).await,
+            OddFault::WritesSlow => Box::pin(self.slow_down_disk(node)).await,
             OddFault::MetadataStale => Box::pin(self.raise_retention_unnoticed()).await,
             OddFault::VolumeRolledBack => Box::pin(self.roll_back_volume(node)).await,
             OddFault::RemoteStorageStale => Box::pin(self.use_stale_remote_storage(node)).await,
@@ -178,6 +181,16 @@ impl OddNodeRun<'_> {
         } else {
             self.operator.stop(&[node]).await;
         }
+        Ok(())
+    }
+
+    /// Leaves the node stopped, because the recovery from repeated demotions takes minutes.
+    async fn slow_down_disk(&mut self, node: NodeId) -> Step {
+        self.operator.cluster.machine(node).disk.set_latency(Some((SLOW_LATENCY, SLOW_LATENCY)));
+        self.await_demotion(node).await?;
+        self.await_writes().await?;
+        self.operator.cluster.machine(node).disk.set_latency(None);
+        self.operator.stop(&[node]).await;
         Ok(())
     }
 

@@ -23,6 +23,8 @@ kinds! {
     RetentionLowered = "retention-lowered",
     /// No blocking operation of a node completes.
     DiskStuck = "disk-stuck",
+    /// Each blocking operation of a node takes 2 s.
+    WritesSlow = "writes-slow",
     /// A leader gets no metadata while its topic's retention is raised.
     MetadataStale = "metadata-stale",
     /// All nodes are killed, and one returns with an older snapshot of its log directory.

@@ -12,6 +12,7 @@ use log::{AppendError, Log};
 use model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TrashCause};
 use removal::{Disposal, Reason};
 use replica::{Divergence, EpochEnd, OutOfRangeAction};
+use tokio::time::Instant;
 use wire::messages::fetch_response::PartitionData;
 use wire::messages::{FetchResponse, from_wire_uuid};
 
@@ -334,7 +335,9 @@ fn append(
     {
         let now = plane.options.clock.now();
         let (time, first) = (plane.options.clock.agreed(), log.end_offset());
+        let started = Instant::now();
         log.append_as_follower(records, time.stamp)?;
+        plane.health.record_write(state.dir, started);
         // Only the uncommitted records that a member of the ISR fetches were just produced.
         let (settings, end) = (&state.settings, log.end_offset());
         log.note_arrival(time, settings.arrival_retention(), || {

@@ -308,7 +308,10 @@ impl Appender<'_> {
             // Read under the lock, so that LogAppendTime does not decrease as offsets grow.
             let stamp =
                 if rules.log_append_time { self.plane.options.clock.agreed().stamp } else { self.time.stamp };
-            log.append_coalesced(batches, epoch, stamp, rules)
+            let started = Instant::now();
+            let appended = log.append_coalesced(batches, epoch, stamp, rules);
+            self.plane.health.record_write(dir, started);
+            appended
         });
         if matches!(&result, Err(LeaderAppendError::Append(error)) if error.is_full()) {
             self.plane.dirs.space.record_full(dir);
