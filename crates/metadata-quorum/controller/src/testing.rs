@@ -9,6 +9,7 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use metadata::{Image, MetadataDelta};
 use model::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, Timestamp, TopicId, Uuid};
@@ -138,6 +139,7 @@ impl TestCluster {
             broker,
             epoch,
             metadata_offset: Offset::from_wire(offset),
+            write_latency: Duration::ZERO,
             time: self.now,
         };
         self.sessions.apply(update);
@@ -269,6 +271,7 @@ fn partition_record(
         restart_epoch: Default::default(),
         restore: None,
         balancer_move: None,
+        damaged_replicas: list("damaged").unwrap_or_default(),
     }
 }
 
@@ -355,6 +358,7 @@ pub fn describe_sets(record: &PartitionChangeRecord) -> String {
         ("replicas", &record.replicas),
         ("removing", &record.removing_replicas),
         ("adding", &record.adding_replicas),
+        ("damaged", &record.damaged_replicas),
     ];
     for (name, ids) in lists {
         if let Some(ids) = ids {

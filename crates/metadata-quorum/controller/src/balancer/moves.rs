@@ -58,6 +58,7 @@ pub(super) fn may_start(
     let is_needed = planned.goal != BalancerMove::REPAIR_GOAL || !partition.isr.contains(&from);
     fits && is_needed
         && view.is_healthy(to)
+        && !partition.damaged_replicas().contains(&to)
         && partition.leader.is_some()
         && !partition.is_reassigning()
         && (is_urgent || partition.isr.len() == partition.replicas.len())
