@@ -293,6 +293,7 @@ fn required_faults(mutant: Mutant) -> Option<Vec<FaultKind>> {
         | Mutant::StaleLeaderChangesVoters
         | Mutant::RejectingVoterInSync
         | Mutant::HealthyVoterBlamed => Some(vec![FaultKind::VoterChanges]),
+        Mutant::DamagedVoterVotes => Some(vec![FaultKind::MetadataDamaged]),
         Mutant::AnnouncedAddressIgnored => Some(vec![FaultKind::VoterMoves]),
         Mutant::ForeignLeaderFollowed => Some(vec![FaultKind::FormattedStandalone]),
         Mutant::OldVoterAccepted | Mutant::RecoveryTrustsLeaders | Mutant::RecoveryReusesEpochs => {
@@ -367,7 +368,7 @@ pub fn minimums(seeds: u64) -> MinimumCoverage {
         faults: if seeds >= 100 {
             FaultKind::ALL
                 .iter()
-                .filter(|kind| **kind != FaultKind::MajorityLost)
+                .filter(|kind| !matches!(kind, FaultKind::MajorityLost | FaultKind::MetadataDamaged))
                 .map(ToString::to_string)
                 .collect()
         } else {

@@ -41,6 +41,8 @@ mutants! {
     VoteNotPersisted,
     /// A voter that lost its disk votes before it has caught up.
     WipedVoterVotes,
+    /// A voter sets its damaged metadata log aside, and votes before it has caught up.
+    DamagedVoterVotes,
     /// A voter with a new directory id is treated as the voter in the voter set.
     ReplacedDiskVotes,
     /// A voter change is acknowledged before it is committed.

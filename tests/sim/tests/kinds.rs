@@ -40,7 +40,7 @@ fn effect(kind: FaultKind, outcome: &RunOutcome) -> u64 {
         FaultKind::DiskFull => sum_over_disks(outcome, |disk| disk.rejected_writes + disk.partial_writes),
         FaultKind::DiskReadOnly => sum_over_disks(outcome, |disk| disk.rejected_writes),
         FaultKind::SyncFails => sum_over_disks(outcome, |disk| disk.failed_syncs),
-        FaultKind::BitFlip => sum_over_disks(outcome, |disk| disk.flips),
+        FaultKind::BitFlip | FaultKind::MetadataDamaged => sum_over_disks(outcome, |disk| disk.flips),
         FaultKind::DiskLost => sum_over_disks(outcome, |disk| disk.replaced),
         FaultKind::FormattedStandalone => outcome.effects.second_quorums,
         FaultKind::MajorityLost => outcome.effects.recoveries,

@@ -22,6 +22,7 @@ fn assert_all_caught(mutants: &[Mutant], campaign: &Campaign) {
 fn injected_bugs_are_caught() {
     let mutants = [
         Mutant::VoteNotPersisted,
+        Mutant::DamagedVoterVotes,
         Mutant::VoterChangeAckedEarly,
         Mutant::StaleLeaderChangesVoters,
         Mutant::RejectingVoterInSync,

@@ -134,6 +134,13 @@ fn twelve_seeds_with_quorum_recoveries_pass() {
 
 #[test]
 #[ignore = "needs an optimized build; run `cargo sim-test`"]
+fn twelve_seeds_with_damaged_metadata_logs_pass() {
+    let faults = Some(vec![FaultKind::MetadataDamaged, FaultKind::KillOne]);
+    check(5_500_000, 12, RunOptions { faults, ..RunOptions::default() });
+}
+
+#[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn twenty_seeds_with_an_operator_pass() {
     check(6_000_000, 20, RunOptions { operator: true, ..RunOptions::default() });
 }

@@ -11,6 +11,7 @@ mod degraded;
 mod differences;
 mod key_roles;
 mod log_starts;
+mod metadata_logs;
 mod mirrors;
 mod observation;
 mod partitions;
@@ -44,6 +45,7 @@ pub fn diagnose(cluster: &ClusterObservation, thresholds: &Thresholds) -> Health
     let mut report = HealthReport::default();
     availability::check(cluster, &mut report);
     degraded::check(cluster, &mut report);
+    metadata_logs::check(cluster, &mut report);
     partitions::check(cluster, &mut report);
     records::check(cluster, &mut report);
     log_starts::check(cluster, &mut report);

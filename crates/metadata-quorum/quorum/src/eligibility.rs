@@ -36,6 +36,10 @@ pub(crate) use survey::{CatchUpLimits, ReportedVoterState, SurveyOutcome, evalua
 /// The actions that this voter is currently allowed.
 pub(crate) struct VoterEligibility {
     state: Mutex<State>,
+    /// Whether this process began with the repair of a damaged log.
+    is_repair: bool,
+    /// The damage that the last verification found.
+    damage: Mutex<Option<String>>,
     /// Set when this voter must stop.
     stop_reason: watch::Sender<Option<String>>,
 }
@@ -54,7 +58,27 @@ impl VoterEligibility {
     /// Creates the state of a voter whose log is either known to be complete or not.
     pub(crate) fn new(is_complete: bool) -> Self {
         let state = Mutex::new(if is_complete { State::Complete } else { State::Surveying });
-        Self { state, stop_reason: watch::Sender::default() }
+        Self { state, is_repair: false, damage: Mutex::default(), stop_reason: watch::Sender::default() }
+    }
+
+    /// Creates the state of a controller that has set its damaged log aside.
+    pub(crate) fn for_repair() -> Self {
+        Self { is_repair: true, ..Self::new(false) }
+    }
+
+    /// Whether a damaged log is being replicated again, so that the voters in it may be outdated.
+    pub(crate) fn is_repairing(&self) -> bool {
+        self.is_repair && *self.lock() != State::Complete
+    }
+
+    /// Returns the damage that the last verification found.
+    pub(crate) fn damage(&self) -> Option<String> {
+        self.damage.lock().expect("the lock is not poisoned").clone()
+    }
+
+    /// Records the result of a verification, and returns the previous one.
+    pub(crate) fn set_damage(&self, damage: Option<String>) -> Option<String> {
+        std::mem::replace(&mut *self.damage.lock().expect("the lock is not poisoned"), damage)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

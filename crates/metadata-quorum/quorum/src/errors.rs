@@ -26,7 +26,28 @@ pub enum OpenError {
         /// The underlying error.
         source: std::io::Error,
     },
-    /// The log or the vote is corrupt, or a snapshot is missing. The message names the cause and the remedy.
+    /// The log or the vote is corrupt, or a snapshot is missing. Opening repairs this once.
+    #[error("the metadata log in {dir} is damaged: {cause}")]
+    Damaged {
+        /// The log's directory.
+        dir: PathBuf,
+        /// The damage.
+        cause: String,
+    },
+    /// A controller's log is damaged, and the other voters cannot replace it.
+    #[error(
+        "the metadata log in {dir} is damaged: {cause}. {obstacle}. If no majority of the voters has an intact log, \
+         delete nothing, stop every node, and run `kastle quorum recover`"
+    )]
+    Unrepairable {
+        /// The log's directory.
+        dir: PathBuf,
+        /// The damage.
+        cause: String,
+        /// The reason that there is no repair.
+        obstacle: &'static str,
+    },
+    /// The log is unusable for another reason.
     #[error("cannot open the metadata log in {dir}: {cause}")]
     Log {
         /// The log's directory.

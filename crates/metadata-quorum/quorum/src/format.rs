@@ -118,7 +118,7 @@ pub fn is_unused(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
             return Ok(false);
         }
     }
-    Ok(!has_vote(disk, &dir)?)
+    Ok(!has_vote(disk, &dir)? && !MetadataLogMarker::Repairing.is_set(disk, &dir)?)
 }
 
 /// Returns the end offset of the metadata log in the directory `dir`, including its snapshots.

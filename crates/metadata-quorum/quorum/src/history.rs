@@ -24,7 +24,7 @@ use crate::snapshot::SnapshotFile;
 use crate::snapshot_id::SnapshotId;
 use crate::store::{check_batch, total_length};
 use crate::voters::Voters;
-pub(crate) use checkpoint::{CommitCheckpoint, read as read_commit_checkpoint};
+pub(crate) use checkpoint::{CommitCheckpoint, FILE as COMMIT_FILE, read as read_commit_checkpoint};
 
 /// Identifies a committed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

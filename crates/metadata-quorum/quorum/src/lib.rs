@@ -11,6 +11,7 @@ mod applier;
 mod backup;
 mod change;
 mod contact;
+mod damage;
 mod eligibility;
 mod errors;
 pub mod files;
@@ -39,6 +40,7 @@ mod voters;
 
 pub use change::{VoterChange, VoterError};
 pub use contact::MAJORITY_LOST_ADVICE;
+pub use damage::damaged_copies;
 pub use errors::{APPEND_BYTES_MAX, APPEND_RECORDS_MAX, AppendError, OpenError, ReadError, Stopped};
 pub use inspect::{PersistedVote, QuorumInspection, RaftLogInspection};
 pub use machine::{CommittedBatch, LoadedSnapshot, StateMachine};

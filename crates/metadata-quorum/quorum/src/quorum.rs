@@ -13,6 +13,7 @@ mod inspect;
 mod observe;
 mod open;
 mod read;
+mod repair;
 mod restart;
 mod second_recovery;
 mod standalone;
@@ -28,7 +29,7 @@ use model::{DirectoryId, LeaderEpoch, NodeId, Offset};
 use net::Clock;
 use openraft::async_runtime::WatchReceiver;
 use record_schemas::metadata::MetadataRecord;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use wire::quorum::QuorumDescription;
 
@@ -78,6 +79,8 @@ struct Shared {
     contacts: [LeaderContact; 2],
     /// openraft's metrics.
     metrics: MetricsReceiver,
+    /// Starts a verification of the files before it is due.
+    verification_requested: Notify,
     stopped: CancellationToken,
 }
 
@@ -122,6 +125,11 @@ impl Quorum {
     /// Whether this voter does not vote yet, because its log may be incomplete.
     pub fn is_catching_up(&self) -> bool {
         !self.shared.eligibility.is_complete()
+    }
+
+    /// Describes damage in this controller's files that the other voters cannot repair now.
+    pub fn damage(&self) -> Option<String> {
+        self.shared.eligibility.damage()
     }
 
     pub(crate) fn last_snapshot(&self) -> Option<SnapshotId> {

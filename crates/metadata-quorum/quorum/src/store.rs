@@ -11,6 +11,7 @@
 
 mod batch;
 mod encode;
+mod extent;
 mod flush;
 mod map;
 mod open;
@@ -44,6 +45,7 @@ pub(crate) use encode::{
     control_pair, decode_control, encode_control, encode_pairs, encode_records, ids_of, record_of_voters,
     voters_in, voters_of_record, voters_records,
 };
+pub(crate) use extent::{Extent, is_damage};
 use flush::FlushWaiter;
 pub(crate) use open::{RaftStoreError, RaftStoreOptions, SnapshotAnchor, align_with_snapshot};
 use pending_io::PendingIo;
@@ -52,6 +54,7 @@ pub(crate) use quorum_state::{
 };
 pub(crate) use raft_storage::decode_entries;
 pub(crate) use read::LogRead;
+pub(crate) use recovery_point::FILE as RECOVERY_POINT_FILE;
 pub(crate) use scan::{ScanEnd, SegmentScan};
 pub(crate) use segments::{MetadataSegments, parse_name as segment_offset};
 
@@ -200,6 +203,11 @@ impl RaftLogStore {
             Some((index, slot)) => (to, Some(log_id(slot.epoch, index))),
             None => (map.start_offset(), state.purged),
         }
+    }
+
+    /// See [`MetadataSegments::extents`].
+    pub(crate) fn extents(&self) -> Vec<Extent> {
+        self.lock().log.extents()
     }
 
     /// Whether there is no vote on disk.

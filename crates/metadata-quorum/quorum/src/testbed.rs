@@ -1,6 +1,8 @@
 //! A test harness for in-process quorums of one and three voters: a recording state machine, in-memory disks
 //! and network, and a listener that serves voters and observers.
 
+pub(crate) mod faults;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;

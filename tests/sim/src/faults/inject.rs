@@ -63,6 +63,7 @@ impl Nemesis {
             | FaultKind::SyncFails
             | FaultKind::DiskLost
             | FaultKind::FormattedStandalone
+            | FaultKind::MetadataDamaged
             | FaultKind::LogsRemoved
             | FaultKind::VoterLeaves
             | FaultKind::VoterChanges => {
@@ -219,7 +220,8 @@ impl Nemesis {
                 let stopped = self.restart(node).await;
                 if stopped { String::new() } else { "killed after the shutdown timeout".to_owned() }
             }
-            FaultKind::DiskLost => self.lose_disk(node).await,
+            FaultKind::MetadataDamaged if cluster.spec.voters < 3 => return None,
+            FaultKind::DiskLost | FaultKind::MetadataDamaged => self.lose_disk(node, kind).await,
             FaultKind::FormattedStandalone if !self.may_lose_disk() => return None,
             FaultKind::FormattedStandalone => {
                 self.record_damage(node, DiskDamage::DiskLost, None);
@@ -281,10 +283,10 @@ impl Nemesis {
         }
     }
 
-    /// Replaces the disk of `lost` at a time when only a minimal majority that includes it has the latest
+    /// Replaces or damages the disk of `lost` at a time when only a minimal majority that includes it has the latest
     /// commits. The rest of that majority is then killed for a while, which leaves the empty node with the
     /// voters that missed those commits.
-    async fn lose_disk(&mut self, lost: NodeId) -> String {
+    async fn lose_disk(&mut self, lost: NodeId, kind: FaultKind) -> String {
         let cluster = self.cluster.clone();
         let mut others: Vec<NodeId> = self.running().into_iter().filter(|id| *id != lost).collect();
         others.retain(|id| cluster.spec.voters().any(|voter| voter == *id));
@@ -298,9 +300,13 @@ impl Nemesis {
             cluster.network.heal_links();
             return "skipped because a voter is missing".to_owned();
         }
-        self.record_damage(lost, DiskDamage::DiskLost, None);
-        self.monitor.borrow_mut().lost_directory(self.key(lost));
-        cluster.lose_disk(lost);
+        if kind == FaultKind::MetadataDamaged {
+            self.damage_metadata(lost);
+        } else {
+            self.record_damage(lost, DiskDamage::DiskLost, None);
+            self.monitor.borrow_mut().lost_directory(self.key(lost));
+            cluster.lose_disk(lost);
+        }
         let down: Vec<NodeId> = witnesses
             .into_iter()
             .filter(|witness| cluster.machine(*witness).state() == MachineState::Running)
@@ -316,6 +322,18 @@ impl Nemesis {
             }
         }
         format!("while {isolated:?} were isolated; {down:?} were killed")
+    }
+
+    /// Kills `node` and flips a bit in its metadata files. The checkers excuse no loss for it.
+    fn damage_metadata(&mut self, node: NodeId) {
+        self.cluster.kill(node);
+        self.recovering.insert(node);
+        let log = quorum::format::log_dir(Path::new(DATA_DIR));
+        let flip = self.cluster.machine(node).disk.flip_bit(|path| path.parent() == Some(log.as_path()));
+        // Without its vote the node restarts at term 0. It must still not vote twice.
+        if flip.is_some_and(|flip| flip.path.ends_with("quorum-state")) {
+            self.monitor.borrow_mut().lost_metadata_log(node);
+        }
     }
 
     /// Stops all nodes, `lost` last so that its partitions wait for it. Then removes some of its logs, and

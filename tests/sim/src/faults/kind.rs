@@ -58,6 +58,9 @@ pub enum FaultKind {
     FormattedStandalone,
     /// The quorum loses its majority and is rebuilt from the surviving logs. Only runs that name it have it.
     MajorityLost,
+    /// A bit of a node's metadata log, snapshots or vote flips, at the same moment as in `DiskLost`. Only runs that name
+    /// it have it.
+    MetadataDamaged,
     /// Partition logs of one node are removed while all nodes are down.
     LogsRemoved,
     /// The active controller is killed between the batches of a decision about a restarting broker. Needs
@@ -81,7 +84,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 36] = [
         Self::KillOne,
         Self::KillMajority,
         Self::KillAll,
@@ -108,6 +111,7 @@ impl FaultKind {
         Self::DiskLost,
         Self::FormattedStandalone,
         Self::MajorityLost,
+        Self::MetadataDamaged,
         Self::LogsRemoved,
         Self::SplitFailover,
         Self::VoterLeaves,
@@ -156,7 +160,7 @@ impl FaultKind {
     ];
 
     /// Kinds that are enabled by the cluster spec instead of being chosen at random.
-    const SPEC_DEPENDENT: [Self; 12] = [
+    const SPEC_DEPENDENT: [Self; 13] = [
         Self::LogsRemoved,
         Self::SplitFailover,
         Self::VoterLeaves,
@@ -165,6 +169,7 @@ impl FaultKind {
         Self::SlowLinks,
         Self::FormattedStandalone,
         Self::MajorityLost,
+        Self::MetadataDamaged,
         Self::StoreOutage,
         Self::StoreFails,
         Self::StoreLies,
@@ -251,6 +256,7 @@ impl FaultKind {
             Self::DiskLost => "disk-lost",
             Self::FormattedStandalone => "formatted-standalone",
             Self::MajorityLost => "majority-lost",
+            Self::MetadataDamaged => "metadata-damaged",
             Self::LogsRemoved => "logs-removed",
             Self::SplitFailover => "split-failover",
             Self::VoterLeaves => "voter-leaves",

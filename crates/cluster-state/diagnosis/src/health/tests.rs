@@ -108,7 +108,7 @@ fn check_clocks(clocks: [(i64, i64, i64); 3], expected: &str) {
     check(measure, expected);
 }
 
-fn facts(cluster: &mut ClusterObservation) -> &mut NodeFacts {
+pub(super) fn facts(cluster: &mut ClusterObservation) -> &mut NodeFacts {
     cluster.nodes[1].facts.as_mut().expect("the node has facts")
 }
 

@@ -15,6 +15,10 @@ pub(crate) enum MetadataLogMarker {
     NewCluster,
     /// `migrate switch`: the log is this voter's own copy of Kafka's, and was not yet compared with the others.
     Switched,
+    /// The files are damaged, and have not been set aside completely.
+    Damaged,
+    /// This controller has set its damaged log aside, and has not caught up.
+    Repairing,
 }
 
 impl MetadataLogMarker {
@@ -23,6 +27,8 @@ impl MetadataLogMarker {
             Self::CatchingUp => "catching-up",
             Self::NewCluster => "new-cluster",
             Self::Switched => "switched",
+            Self::Damaged => "damaged",
+            Self::Repairing => "repairing",
         }
     }
 
@@ -34,6 +40,8 @@ impl MetadataLogMarker {
             }
             Self::NewCluster => "Formatted as a voter of a new cluster.\n",
             Self::Switched => "Switched from Kafka. The first election needs every voter.\n",
+            Self::Damaged => "This metadata log is damaged.\n",
+            Self::Repairing => "This metadata log was damaged, and is being replicated again.\n",
         }
     }
 

@@ -23,7 +23,7 @@ use super::CommittedBatchId;
 use crate::snapshot::SnapshotFile;
 use crate::store::{check_batch, total_length};
 
-const FILE: &str = "last-committed";
+pub(crate) const FILE: &str = "last-committed";
 const VERSION: &str = "1";
 /// Larger than any valid file.
 const FILE_BYTES_MAX: u64 = 1 << 10;

@@ -114,6 +114,7 @@ impl ObserverLoop {
                     self.caught_up_at.send_replace(Some(requested_at));
                 }
                 self.replica.snapshot_when_due().await?;
+                self.replica.verify_when_due().await?;
             }
             MetadataFetchResult::Diverging { epoch, end_offset } => {
                 self.replica.truncate(epoch, end_offset)?
@@ -127,7 +128,12 @@ impl ObserverLoop {
         let directory = self.replica.directory.clone();
         let path = directory.received_path(id);
         self.leader_connection.fetch_snapshot(id, directory.disk.as_ref(), &path).await?;
-        let file = self.replica.open_received(id, path).await?;
+        // The leader's file may be damaged, which must not stop this node.
+        let file = self
+            .replica
+            .open_received(id, path)
+            .await
+            .map_err(|error| FollowError::Controller(error.to_string()))?;
         if !self.leader_connection.is_verified() {
             self.leader_connection.finish_verification(self.replica.check_lineage(&file)?)?;
         }

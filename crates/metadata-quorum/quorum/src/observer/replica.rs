@@ -9,13 +9,15 @@ use disk::{DiskFile, is_full};
 use model::recovery::is_metadata_gap;
 use model::{LeaderEpoch, Offset, Timestamp};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use super::ObserverOptions;
 use crate::applier::decode_batch;
 use crate::backup::back_up_replaced;
+use crate::damage::{ExpectedFiles, VERIFY_INTERVAL, check_marker, open_error, set_aside};
 use crate::errors::OpenError;
 use crate::format::log_dir;
-use crate::history::{CommitCheckpoint, CommittedBatchId, Lineage};
+use crate::history::{CommitCheckpoint, CommittedBatchId, Lineage, read_commit_checkpoint};
 use crate::machine::{LoadedSnapshot, StateMachine};
 use crate::metadata_version::MetadataVersionTracker;
 use crate::options::Blocking;
@@ -26,8 +28,8 @@ use crate::snapshot::{
 };
 use crate::snapshot_id::SnapshotId;
 use crate::store::{
-    MetadataSegments, RaftStoreError, advance_epoch, align_with_snapshot, check_batch, decode_control,
-    has_vote, read_batch, total_length, voters_in,
+    MetadataSegments, advance_epoch, align_with_snapshot, check_batch, decode_control, has_vote, read_batch,
+    total_length, voters_in,
 };
 use crate::voters::Voters;
 
@@ -37,8 +39,12 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// The voters, and the epoch and index of their membership entry.
 type LoggedVoters = (Voters, Option<(LeaderEpoch, u64)>);
 
+/// Writes a snapshot into a directory.
+type SnapshotWrite = Box<dyn FnOnce(&SnapshotDirectory) -> Result<SnapshotFile, SnapshotError> + Send>;
+
 /// The local replica of the metadata log.
 pub(super) struct ObserverReplica {
+    options: ObserverOptions,
     blocking: Blocking,
     dir: PathBuf,
     /// The highest epoch that `quorum-state` is known to have reached.
@@ -58,6 +64,9 @@ pub(super) struct ObserverReplica {
     bytes_since_snapshot: u64,
     snapshots: SnapshotSchedule,
     building: Option<JoinHandle<Result<SnapshotFile, SnapshotError>>>,
+    /// The verification in progress, which returns the damage.
+    verifying: Option<JoinHandle<Option<String>>>,
+    verified_at: Instant,
 }
 
 impl ObserverReplica {
@@ -70,14 +79,15 @@ impl ObserverReplica {
         let io = |source| OpenError::Io { path: dir.clone(), source };
         options.disk.create_dir_all(&dir).map_err(io)?;
         options.disk.sync_dir(&options.log_dir).map_err(io)?;
-        let directory = SnapshotDirectory::open(options.disk.clone(), &dir, options.blocking.clone(), false)
-            .map_err(io)?;
+        let (directory, log) = match open_files(options) {
+            Err(OpenError::Damaged { cause, .. }) => {
+                set_aside(options.disk.as_ref(), &options.log_dir, &cause).map_err(io)?;
+                open_files(options)?
+            }
+            opened => opened?,
+        };
         let damaged = |cause: String| OpenError::Log { dir: dir.clone(), cause };
         let newest = directory.newest();
-        let log = MetadataSegments::open(options.disk.clone(), &dir, options.tuning.segment_bytes);
-        let mut log = log.map_err(|error| damaged(error.to_string()))?;
-        align_with_snapshot(&mut log, newest.as_ref().map(|file| file.anchor), &dir)
-            .map_err(|error: RaftStoreError| damaged(error.to_string()))?;
         let checkpoint = CommitCheckpoint::open(options.disk.clone(), &dir, newest.as_ref(), |from| {
             log.batches_from(from)
         });
@@ -87,7 +97,7 @@ impl ObserverReplica {
             recorded_epoch: LeaderEpoch::new(0),
             blocking: options.blocking.clone(),
             log,
-            directory: Arc::new(directory.with_retention(options.tuning.retention)),
+            directory,
             machine,
             level: Arc::default(),
             applied: Offset::ZERO,
@@ -98,6 +108,9 @@ impl ObserverReplica {
             bytes_since_snapshot: 0,
             snapshots: SnapshotSchedule::new(&options.tuning),
             building: None,
+            verifying: None,
+            verified_at: Instant::now(),
+            options: options.clone(),
         };
         if let Some(newest) = newest {
             replica.restore(&newest).map_err(|error| damaged(error.to_string()))?;
@@ -309,8 +322,16 @@ impl ObserverReplica {
         if self.building.is_some() || !self.snapshots.is_due(self.bytes_since_snapshot) {
             return Ok(());
         }
+        let (write, directory) = (self.prepare_snapshot(), self.directory.clone());
+        self.building = Some(runtime::spawn_local(self.blocking.run(move || write(&directory))));
+        Ok(())
+    }
+
+    /// Copies the applied state, and returns the function that writes it.
+    fn prepare_snapshot(&mut self) -> SnapshotWrite {
         self.bytes_since_snapshot = 0;
-        let index = self.log.map.index_ending_at(self.applied).filter(|_| self.has_raft_indexes);
+        let next = self.log.map.index_of(self.applied).unwrap_or(self.log.map.next_index());
+        let index = next.checked_sub(1).filter(|_| self.has_raft_indexes);
         let voters_at = self.voters.as_ref().and_then(|(_, at)| *at);
         let head = SnapshotHead {
             id: SnapshotId { end_offset: self.applied, epoch: self.applied_epoch },
@@ -318,13 +339,77 @@ impl ObserverReplica {
             position: index.map(|index| SnapshotPosition { index, voters: voters_at }),
             voters: self.voters.as_ref().map(|(voters, _)| voters.clone()),
         };
-        let (copy, directory, level) = (self.machine.snapshot(), self.directory.clone(), self.level.clone());
-        let blocking = self.blocking.clone();
-        self.building = Some(runtime::spawn_local(blocking.run(move || {
+        let (copy, level) = (self.machine.snapshot(), self.level.clone());
+        Box::new(move |directory: &SnapshotDirectory| {
             let records = copy();
             let level = level.for_snapshot(&records);
             directory.write(&head, &records, level)
-        })));
+        })
+    }
+
+    /// Starts a verification if one is due, and repairs the damage that a finished one has found.
+    pub(super) async fn verify_when_due(&mut self) -> io::Result<()> {
+        // A new snapshot deletes an old one, which the second verification must not see.
+        if self.building.is_some() || self.applied == Offset::ZERO {
+            return Ok(());
+        }
+        if let Some(finished) = self.verifying.take_if(|task| task.is_finished())
+            && matches!(finished.await, Ok(Some(_)))
+        {
+            let files = self.expected_files();
+            if let Some(cause) = self.blocking.run(move || files.find_damage()).await {
+                // Even a full disk is fatal here, because only a restart completes the repair.
+                self.repair(cause).await.map_err(|error| io::Error::other(error.to_string()))?;
+            }
+        }
+        if self.verifying.is_none() && self.verified_at.elapsed() >= VERIFY_INTERVAL {
+            let files = self.expected_files();
+            self.verified_at = Instant::now();
+            self.verifying = Some(runtime::spawn_local(self.blocking.run(move || files.find_damage())));
+        }
         Ok(())
     }
+
+    fn expected_files(&self) -> ExpectedFiles {
+        let (disk, dir) = (self.options.disk.clone(), self.dir.clone());
+        ExpectedFiles {
+            disk,
+            dir,
+            extents: self.log.extents(),
+            snapshots: self.directory.ids(),
+            has_vote: false,
+        }
+    }
+
+    /// Sets the files aside, and continues from a snapshot of the state in memory.
+    async fn repair(&mut self, cause: String) -> io::Result<()> {
+        let (write, options) = (self.prepare_snapshot(), self.options.clone());
+        let replace = move || {
+            set_aside(options.disk.as_ref(), &options.log_dir, &cause)?;
+            let (directory, _) = open_files(&options).map_err(io::Error::other)?;
+            write(&directory).map_err(io::Error::other)?;
+            open_files(&options).map_err(io::Error::other)
+        };
+        (self.directory, self.log) = self.blocking.run(replace).await?;
+        if self.log.map.end_offset() != self.applied {
+            return Err(io::Error::other("the snapshot that replaces the damaged log is unreadable"));
+        }
+        Ok(())
+    }
+}
+
+fn open_files(options: &ObserverOptions) -> Result<(Arc<SnapshotDirectory>, MetadataSegments), OpenError> {
+    let (disk, dir) = (&options.disk, log_dir(&options.log_dir));
+    check_marker(disk.as_ref(), &dir)?;
+    let directory = SnapshotDirectory::open(disk.clone(), &dir, options.blocking.clone(), false)
+        .map_err(|source| OpenError::Io { path: dir.clone(), source })?;
+    let newest = directory.newest().map(|file| file.anchor);
+    // A batch is synced before it is recorded as committed, unless it came in a snapshot.
+    let committed = read_commit_checkpoint(disk.as_ref(), &dir).map(|batch| batch.end);
+    let synced =
+        committed.filter(|end| newest.is_none_or(|anchor| anchor.end_offset < *end)).unwrap_or(Offset::ZERO);
+    let mut log = MetadataSegments::open(disk.clone(), &dir, options.tuning.segment_bytes, synced)
+        .map_err(|error| open_error(&dir, error))?;
+    align_with_snapshot(&mut log, newest, &dir).map_err(|error| open_error(&dir, error))?;
+    Ok((Arc::new(directory.with_retention(options.tuning.retention)), log))
 }

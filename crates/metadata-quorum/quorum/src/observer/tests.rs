@@ -14,6 +14,7 @@ use net::{Faults, SystemClock};
 use super::controllers::ControllerSelector;
 use super::{ControllerSource, Observer, ObserverOptions};
 use crate::options::{Blocking, QuorumTuning};
+use crate::testbed::faults::{LogFault, copies};
 use crate::testbed::{RecordingStateMachine, THREE, TestQuorum, run, small};
 use crate::voters::Voters;
 
@@ -179,4 +180,32 @@ fn observer_is_caught_up_only_as_of_its_last_complete_fetch() {
         tokio::time::sleep(Duration::from_secs(3)).await;
         assert!(observer.caught_up_at() <= Some(killed_at));
     });
+}
+
+#[test]
+fn observer_sets_damaged_files_aside_and_continues() {
+    let stopped = LogFault::COMMON.map(|fault| (fault, false));
+    let running =
+        [LogFault::EPOCH, LogFault::SegmentsMissing, LogFault::SnapshotsFlipped].map(|it| (it, true));
+    for (fault, is_running) in stopped.into_iter().chain(running) {
+        run(async {
+            let cluster = TestQuorum::start(small()).await;
+            let node = TestObserver::for_cluster(&cluster, bootstrap());
+            let (observer, _) = node.start().await;
+            for number in 0..100 {
+                wait_applied(&observer, cluster.append(number).await).await;
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            fault.apply(&node.disk);
+            if is_running {
+                tokio::time::sleep(crate::damage::VERIFY_INTERVAL + Duration::from_secs(5)).await;
+                assert_eq!((copies(&node.disk).len(), observer.current().failure), (1, None), "{fault:?}");
+            }
+            observer.shutdown().await;
+            let (observer, machine) = node.start().await;
+            wait_applied(&observer, cluster.append(100).await).await;
+            assert_eq!(machine.ids(), (0..=100).collect::<Vec<i64>>(), "{fault:?}");
+            assert_eq!(copies(&node.disk).len(), 1, "{fault:?}");
+        });
+    }
 }

@@ -20,14 +20,14 @@ use crate::eligibility::{
 };
 use crate::errors::OpenError;
 use crate::options::QuorumOptions;
-use crate::peers::Peers;
+use crate::peers::{ANY_NODE, Peers};
 use crate::raft::types::{LogId, Term, Vote, VoterId, voters_of};
 use crate::store::RaftLogStore;
 use crate::transport::{PeerClient, PeerFactory, Raft, VoterSurvey, vote_ignoring_lease};
-use crate::voters::{Voter, Voters};
+use crate::voters::{Endpoint, Voter, Voters};
 
 /// The interval between surveys.
-const SURVEY_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const SURVEY_INTERVAL: Duration = Duration::from_millis(200);
 /// The number of epochs by which a candidate may be ahead of the leader that the others follow. Each takes a
 /// successful pre-vote or a confirmed leader death.
 const EPOCHS_AHEAD_MAX: i32 = 16;
@@ -36,6 +36,10 @@ const EPOCHS_AHEAD_MAX: i32 = 16;
 const SWITCHED_AGAIN: &str = "this controller was switched from Kafka again, but the other controllers still have the \
                               log of the earlier switch; stop all controllers, and run `kastle migrate leave` and then \
                               `kastle migrate switch` for each of them";
+
+/// The error for a repair whose sources have lost their logs.
+const NO_SOURCE: &str = "the metadata log of this controller was damaged, and the other voters no longer have theirs; \
+                         stop every node, and run `kastle quorum recover` with __cluster_metadata-0/damaged.N as a source";
 
 /// The recovery task of a voter that lost its log.
 pub(super) struct VoterCatchUp {
@@ -58,13 +62,13 @@ impl VoterCatchUp {
         let state = if self.is_switched { "was switched from Kafka" } else { "is empty or incomplete" };
         tracing::info!(node = %self.options.node, dir = %self.dir.display(),
             "the metadata log {state}; querying the other voters for their logs");
-        let mut others = OtherVoters::new(&self).await;
+        let mut others = OtherVoters::new(self.peers.clone(), &self.voters).await;
         let mut waiting = LogLimiter::default();
         loop {
             if self.eligibility.limits().is_some_and(|limits| limits.min_last_entry <= self.store.last()) {
                 break;
             }
-            let responses = others.survey(&self).await;
+            let responses = others.survey().await;
             if self.is_switched && responses.values().any(|other| self.was_switched_later_than(other)) {
                 return self.eligibility.stop(SWITCHED_AGAIN.to_owned());
             }
@@ -75,6 +79,15 @@ impl VoterCatchUp {
                     }
                 }
                 SurveyOutcome::TooFew => {}
+                SurveyOutcome::New { .. } if self.eligibility.is_repairing() => {
+                    return self.eligibility.stop(NO_SOURCE.to_owned());
+                }
+                // The damaged files may have committed records that the longest remaining log lacks.
+                SurveyOutcome::Existing(limits) if limits.is_loss && self.eligibility.is_repairing() => {
+                    if waiting.record().is_some() {
+                        self.log_unresponsive(Vec::new());
+                    }
+                }
                 SurveyOutcome::New { epoch } => {
                     if !self.initialize_log(epoch).await {
                         return;
@@ -145,7 +158,8 @@ impl VoterCatchUp {
     /// Syncs the recovered log, removes the marker, and enables voting.
     async fn finish(&self) {
         let is_partial = self.eligibility.limits().is_some_and(|limits| limits.is_partial);
-        if is_partial {
+        // A controller that does not vote could not make the leader move to the later epoch.
+        if is_partial && self.voters.contains(self.options.node, self.options.directory) {
             let epoch = self.store.last().map_or(0, |last| last.committed_leader_id().term.0);
             if !self.skip_votes_until(LeaderEpoch::new(epoch + EPOCHS_AHEAD_MAX)).await {
                 return;
@@ -159,7 +173,8 @@ impl VoterCatchUp {
             return;
         }
         let (disk, dir) = (self.options.disk.clone(), self.dir.clone());
-        let markers = [MetadataLogMarker::Switched, MetadataLogMarker::CatchingUp];
+        let markers =
+            [MetadataLogMarker::Switched, MetadataLogMarker::CatchingUp, MetadataLogMarker::Repairing];
         let cleared = match self.store.barrier().await {
             Ok(()) => {
                 self.options
@@ -197,27 +212,48 @@ impl VoterCatchUp {
 }
 
 /// The other voters to survey, as far as they are known.
-struct OtherVoters {
+pub(super) struct OtherVoters {
+    factory: PeerFactory,
+    /// The latest voter set.
+    pub(super) latest: Voters,
     /// Each voter as listed in the latest set.
     peers: BTreeMap<NodeId, (Voter, PeerClient)>,
     /// Each voter set that may be in effect, excluding this voter.
-    sets: Vec<BTreeSet<NodeId>>,
+    pub(super) sets: Vec<BTreeSet<NodeId>>,
 }
 
 impl OtherVoters {
-    async fn new(catch_up: &VoterCatchUp) -> Self {
-        let mut others = Self { peers: BTreeMap::new(), sets: Vec::new() };
-        others.update_sets(catch_up, std::slice::from_ref(&catch_up.voters)).await;
+    pub(super) async fn new(peers: Arc<Peers>, voters: &Voters) -> Self {
+        let (factory, latest) = (PeerFactory(peers), Voters::default());
+        let mut others = Self { factory, latest, peers: BTreeMap::new(), sets: Vec::new() };
+        others.update_sets(std::slice::from_ref(voters)).await;
         others
     }
 
+    /// Adopts the voter sets of the controller with the longest log among those at `addresses`.
+    pub(super) async fn discover(&mut self, addresses: &BTreeSet<(String, u16)>) {
+        let mut queries = Vec::new();
+        for (host, port) in addresses {
+            let endpoint =
+                Endpoint { listener: self.factory.0.listener.clone(), host: host.clone(), port: *port };
+            let voter = Voter { endpoints: vec![endpoint], ..Voter::default() };
+            let mut peer = self.factory.client_at(ANY_NODE, &voter);
+            queries.push(async move { peer.survey().await.ok().filter(|survey| !survey.voters.is_empty()) });
+        }
+        let surveys = join_all(queries).await;
+        let newest = surveys.into_iter().flatten().max_by_key(|survey| survey.state.last);
+        if let Some(newest) = newest {
+            self.update_sets(&newest.voters).await;
+        }
+    }
+
     /// Adopts the voter sets that a peer reported.
-    async fn update_sets(&mut self, catch_up: &VoterCatchUp, sets: &[Voters]) {
-        let me = catch_up.options.node;
-        let mut factory = PeerFactory(catch_up.peers.clone());
+    async fn update_sets(&mut self, sets: &[Voters]) {
+        let me = self.factory.0.node;
+        self.latest = sets.last().cloned().unwrap_or_default();
         for (id, voter) in sets.iter().flat_map(|set| &set.0).filter(|(id, _)| **id != me) {
             if self.peers.get(id).is_none_or(|(current, _)| current != voter) {
-                let peer = factory.new_client(VoterId::from(*id), voter).await;
+                let peer = self.factory.new_client(VoterId::from(*id), voter).await;
                 self.peers.insert(*id, (voter.clone(), peer));
             }
         }
@@ -227,7 +263,7 @@ impl OtherVoters {
 
     /// Runs one survey. Returns no responses if it revealed different voter sets, because a conclusion
     /// requires that all voters were queried.
-    async fn survey(&mut self, catch_up: &VoterCatchUp) -> BTreeMap<NodeId, ReportedVoterState> {
+    pub(super) async fn survey(&mut self) -> BTreeMap<NodeId, ReportedVoterState> {
         let queries = self.peers.values_mut().map(|(_, peer)| async move {
             let response = peer.survey().await;
             (peer.target(), response.ok())
@@ -238,7 +274,7 @@ impl OtherVoters {
         let newest = newest.max_by_key(|survey| survey.state.last).map(|survey| survey.voters.clone());
         let before = self.sets.clone();
         if let Some(newest) = newest {
-            self.update_sets(catch_up, &newest).await;
+            self.update_sets(&newest).await;
         }
         if self.sets != before {
             return BTreeMap::new();

@@ -137,7 +137,8 @@ impl ControllerFetcher {
         // Static voters never change, so a log that has them is not stale.
         let may_differ = voters.0.is_empty() || !voters.are_static();
         let is_leader = self.raft.metrics().borrow_watched().state == ServerState::Leader;
-        may_differ && initial_voters.0.len() > 1 && !is_leader && !self.peers.contact.is_within(silence_max)
+        let has_others = initial_voters.0.len() > 1 || self.eligibility.is_repairing();
+        may_differ && has_others && !is_leader && !self.peers.contact.is_within(silence_max)
     }
 
     async fn fetch_once(&mut self) -> Result<(), String> {

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use locks::watch;
-use model::Offset;
 use model::recovery::METADATA_OFFSET_GAP;
+use model::{Offset, is_planted};
 use openraft::async_runtime::AsyncRuntime;
 use openraft::base::BoxFuture;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use super::announce::Announcer;
@@ -16,10 +16,12 @@ use super::catch_up::{VoterCatchUp, clear_new_cluster_marker, initialize, logged
 use super::change::VoterChanger;
 use super::driver::{Command, DiskCheck, QuorumDriver};
 use super::observe::ControllerFetcher;
+use super::repair::{self, LogVerifier};
 use super::second_recovery::SecondRecoveryCheck;
 use super::standalone::{initialize_unless_cluster_exists, other_controllers};
 use super::{COMMANDS_MAX, Quorum, Shared};
 use crate::applier::{AppliedState, StateMachineAdapter};
+use crate::damage::{check_marker, open_error};
 use crate::eligibility::{MetadataLogMarker, VoterEligibility, has_history};
 use crate::errors::OpenError;
 use crate::format::{formatted_voters, log_dir};
@@ -54,16 +56,29 @@ async fn start(options: QuorumOptions, machine: Box<dyn StateMachine>) -> Result
     let io = |source| OpenError::Io { path: dir.clone(), source };
     options.disk.create_dir_all(&dir).map_err(io)?;
     options.disk.sync_dir(&options.log_dir).map_err(io)?;
-    let directory =
-        SnapshotDirectory::open(options.disk.clone(), &dir, options.blocking.clone(), true).map_err(io)?;
-    let directory = Arc::new(directory.with_retention(options.tuning.retention));
-    let store = open_store(&options, &dir, &directory)?;
-    let peers = Arc::new(peers(&options, store.clone()));
+    // Like an empty voter, a damaged one reports no log end.
+    let without_log = || peers(&options, || Offset::ZERO);
+    let (repaired_voters, (directory, store)) = match open_files(&options, &dir) {
+        Ok(files) => (repair::resume(&options, without_log()).await?, files),
+        Err(OpenError::Damaged { cause, .. }) => {
+            let voters = repair::begin(&options, without_log(), &cause).await?;
+            (Some(voters), open_files(&options, &dir)?)
+        }
+        Err(error) => return Err(error),
+    };
+    let log = store.clone();
+    let peers = Arc::new(peers(&options, move || log.bounds().1));
     let level = Arc::new(MetadataVersionTracker::default());
     let (machine, applied) =
         StateMachineAdapter::new(machine, store.clone(), directory.clone(), peers.clone(), level.clone());
     let raft = start_raft(&options, &peers, &store, machine).await?;
-    let resolved = resolve_voters(&options, &dir, &raft, &store, &peers).await;
+    let resolved = match repaired_voters {
+        Some(voters) => {
+            peers.set_voters(voters.clone());
+            Ok(voters)
+        }
+        None => resolve_voters(&options, &dir, &raft, &store, &peers).await,
+    };
     let started = match resolved {
         Ok(voters) => {
             let eligibility =
@@ -121,6 +136,7 @@ impl OpenedQuorum {
             election_timeout: options.tuning.election_timeout,
             contacts,
             metrics: raft.metrics(),
+            verification_requested: Notify::new(),
             stopped,
         });
         let keepalive = keep_connected(raft.clone(), peers.clone());
@@ -158,6 +174,8 @@ impl OpenedQuorum {
             }
         })));
         runtime::spawn_local(stopping.clone().run_until_cancelled_owned(fetcher.run()));
+        let verifier = LogVerifier { options, shared: shared.clone() };
+        runtime::spawn_local(stopping.clone().run_until_cancelled_owned(verifier.run()));
         runtime::spawn_local(stopping.run_until_cancelled_owned(keepalive));
         drop(Runtime::spawn(driver.run(received)));
         Quorum { commands, status: status_receiver, shared }
@@ -225,11 +243,13 @@ fn as_observer(options: &QuorumOptions) -> ObserverOptions {
     }
 }
 
-fn open_store(
+fn open_files(
     options: &QuorumOptions,
     dir: &Path,
-    directory: &SnapshotDirectory,
-) -> Result<RaftLogStore, OpenError> {
+) -> Result<(Arc<SnapshotDirectory>, RaftLogStore), OpenError> {
+    check_marker(options.disk.as_ref(), dir)?;
+    let directory = SnapshotDirectory::open(options.disk.clone(), dir, options.blocking.clone(), true)
+        .map_err(|source| OpenError::Io { path: dir.to_owned(), source })?;
     let store = RaftStoreOptions {
         disk: options.disk.clone(),
         dir: dir.to_owned(),
@@ -238,13 +258,15 @@ fn open_store(
         node: options.node,
         directory: options.directory,
         segment_bytes: options.tuning.segment_bytes,
+        has_leader_changes: true,
     };
     let newest = directory.newest().map(|file| file.anchor);
-    RaftLogStore::open(store, newest, directory.log_needed_from())
-        .map_err(|error| OpenError::Log { dir: dir.to_owned(), cause: error.to_string() })
+    let store = RaftLogStore::open(store, newest, directory.log_needed_from())
+        .map_err(|error| open_error(dir, error))?;
+    Ok((Arc::new(directory.with_retention(options.tuning.retention)), store))
 }
 
-fn peers(options: &QuorumOptions, store: RaftLogStore) -> Peers {
+fn peers(options: &QuorumOptions, log_end: impl Fn() -> Offset + Send + Sync + 'static) -> Peers {
     let configured = match &options.voters {
         VoterSource::Static(voters) => Some(voters.clone()),
         VoterSource::Formatted => None,
@@ -259,7 +281,7 @@ fn peers(options: &QuorumOptions, store: RaftLogStore) -> Peers {
         timeout: options.tuning.election_timeout,
         retry_backoff: options.tuning.retry_backoff,
         configured,
-        log_end: Box::new(move || store.bounds().1),
+        log_end: Box::new(log_end),
     })
 }
 
@@ -298,8 +320,15 @@ async fn determine_eligibility(
 ) -> Result<Arc<VoterEligibility>, OpenError> {
     let io = |source| OpenError::Io { path: dir.to_owned(), source };
     let disk = options.disk.as_ref();
+    if MetadataLogMarker::Repairing.is_set(disk, dir).map_err(io)? && !is_planted!(DamagedVoterVotes) {
+        return start_catch_up(options, raft, store, peers, voters, VoterEligibility::for_repair());
+    }
     let is_voter = voters.contains(options.node, options.directory);
     let is_alone = is_voter && voters.0.len() == 1;
+    if is_alone && store.never_voted() && store.inspect().last_epoch.is_some_and(|epoch| epoch.get() > 0) {
+        let (cause, obstacle) = ("quorum-state is missing".to_owned(), "This controller is the only voter");
+        return Err(OpenError::Unrepairable { dir: dir.to_owned(), cause, obstacle });
+    }
     // A vote is persisted before its leader's first entry. If the vote file is missing, this voter could vote
     // twice.
     let is_incomplete = !has_history(store.last()) || store.never_voted();
@@ -325,7 +354,7 @@ async fn determine_eligibility(
         drop(Runtime::spawn(check.run()));
         return Ok(eligibility);
     }
-    if !is_voter || is_alone || is_complete {
+    if !is_voter || is_alone || is_complete || is_planted!(DamagedVoterVotes) && !store.never_voted() {
         if is_alone {
             initialize(raft, options.node, &voters).await?;
         }
@@ -338,8 +367,21 @@ async fn determine_eligibility(
         drop(Runtime::spawn(clear_new_cluster_marker(options.clone(), dir.to_owned(), store.clone())));
         return Ok(Arc::new(VoterEligibility::new(true)));
     }
+    start_catch_up(options, raft, store, peers, voters, VoterEligibility::new(false))
+}
+
+fn start_catch_up(
+    options: &QuorumOptions,
+    raft: &Raft,
+    store: &RaftLogStore,
+    peers: &Arc<Peers>,
+    voters: Voters,
+    eligibility: VoterEligibility,
+) -> Result<Arc<VoterEligibility>, OpenError> {
+    let (disk, dir) = (options.disk.as_ref(), &log_dir(&options.log_dir));
+    let io = |source| OpenError::Io { path: dir.clone(), source };
     MetadataLogMarker::CatchingUp.set(disk, dir).map_err(io)?;
-    let eligibility = Arc::new(VoterEligibility::new(false));
+    let eligibility = Arc::new(eligibility);
     let catch_up = VoterCatchUp {
         is_switched: MetadataLogMarker::Switched.is_set(disk, dir).map_err(io)?,
         voters,

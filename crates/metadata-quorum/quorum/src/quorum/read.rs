@@ -88,6 +88,9 @@ impl Quorum {
             true => Ok(LogRead::BelowStart),
             false => store.read(from.offset, from.last_fetched_epoch, status.high_watermark, from.bytes_max),
         };
+        if result.is_err() {
+            self.shared.verification_requested.notify_one();
+        }
         let outcome = match result.map_err(|error| ReadError::Io(error.to_string()))? {
             LogRead::Batches(bytes) => ReadOutcome::Batches(bytes),
             LogRead::Diverging { epoch, end_offset } => ReadOutcome::Diverging { epoch, end_offset },
@@ -117,6 +120,10 @@ impl Quorum {
         let file = self.shared.directory.get(id).ok_or(ReadError::NoSnapshot(id))?;
         let at = u64::try_from(position).ok().filter(|at| *at < file.size);
         let at = at.ok_or(ReadError::PositionOutOfRange { got: position, size: file.size })?;
+        // A chunk cannot be validated on its own.
+        if at == 0 {
+            self.shared.verification_requested.notify_one();
+        }
         let bytes = file.read(at, bytes_max).map_err(|error| ReadError::Io(error.to_string()))?;
         Ok(SnapshotChunk { size: file.size, bytes: bytes.into() })
     }

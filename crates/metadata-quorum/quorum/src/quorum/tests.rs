@@ -1,5 +1,6 @@
 //! Fault tests for quorums of one and three voters.
 
+mod damage;
 mod health;
 mod lost_disks;
 mod standalone;
@@ -186,7 +187,7 @@ fn corrupt_snapshot_falls_back_to_the_older_one_and_missing_ones_fail_startup() 
             .err()
             .expect("refused")
             .to_string();
-        assert!(error.contains("no readable snapshot") && error.contains("restore the missing"), "{error}");
+        assert!(error.contains("no readable snapshot") && error.contains("kastle quorum recover"), "{error}");
     });
 }
 

@@ -140,6 +140,11 @@ impl SnapshotDirectory {
         self.snapshots().last().map(|file| file.id)
     }
 
+    /// Returns the IDs of the retained snapshots.
+    pub(crate) fn ids(&self) -> Vec<SnapshotId> {
+        self.snapshots().iter().map(|file| file.id).collect()
+    }
+
     /// A snapshot by its id.
     pub(crate) fn get(&self, id: SnapshotId) -> Option<SnapshotFile> {
         self.snapshots().iter().find(|file| file.id == id).cloned()

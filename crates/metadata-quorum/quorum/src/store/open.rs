@@ -14,6 +14,7 @@ use metrics::Histogram;
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset};
 use net::Clock;
 
+use super::extent::is_damage;
 use super::quorum_state::{self, QuorumStateError};
 use super::segments::{MetadataSegments, SegmentsError};
 use super::{RaftLogStore, Shared, State};
@@ -48,12 +49,21 @@ pub(crate) enum RaftStoreError {
     Io { path: PathBuf, source: io::Error },
     #[error(
         "the log in {path} starts at offset {log_start}, but no readable snapshot reaches up to it (the \
-         newest ends at {}); restore the missing checkpoint file or, if other voters are up, move \
-         __cluster_metadata-0 and meta.properties aside and format their directory again to replicate \
-         the log from them",
+         newest ends at {})",
         .snapshot_end.map_or_else(|| "none".to_owned(), |end| end.to_string())
     )]
     SnapshotMissing { path: PathBuf, log_start: Offset, snapshot_end: Option<Offset> },
+}
+
+impl RaftStoreError {
+    /// Whether the disk has lost data. A failed write or a missing permission is no reason to replace the log.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Io { .. } | Self::Segments(SegmentsError::Io { .. }) => false,
+            Self::QuorumState(QuorumStateError::Io { source, .. }) => is_damage(source),
+            Self::Segments(_) | Self::QuorumState(_) | Self::SnapshotMissing { .. } => true,
+        }
+    }
 }
 
 /// The parameters of [`RaftLogStore::open`].
@@ -65,6 +75,8 @@ pub(crate) struct RaftStoreOptions {
     pub(crate) node: NodeId,
     pub(crate) directory: DirectoryId,
     pub(crate) segment_bytes: u64,
+    /// Whether each epoch begins with a leader change, as in every log that Raft has written.
+    pub(crate) has_leader_changes: bool,
 }
 
 impl RaftLogStore {
@@ -76,8 +88,11 @@ impl RaftLogStore {
         newest: Option<SnapshotAnchor>,
         needed_from: Offset,
     ) -> Result<Self, RaftStoreError> {
-        let RaftStoreOptions { disk, dir, blocking, clock, node, directory, segment_bytes } = options;
+        let RaftStoreOptions { disk, dir, blocking, clock, node, directory, segment_bytes, .. } = options;
         let mut log = MetadataSegments::open_for_voter(disk.clone(), &dir, segment_bytes)?;
+        if options.has_leader_changes {
+            log.check_leader_changes()?;
+        }
         let purged = align_with_snapshot(&mut log, newest, &dir)?;
         let vote = quorum_state::read(disk.as_ref(), &dir)?;
         if let Some(vote) = &vote {

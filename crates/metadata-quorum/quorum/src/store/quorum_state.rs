@@ -27,11 +27,7 @@ const NO_VOTER: VoterId = VoterId(-1);
 pub(crate) enum QuorumStateError {
     #[error("cannot read or write {path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
-    #[error(
-        "{path} does not hold a vote: {cause}; a voter without its vote could vote twice, so it cannot \
-         start: restore the file or, if other voters are up, move __cluster_metadata-0 and meta.properties \
-         aside and format their directory again to replicate the log from them"
-    )]
+    #[error("{path} does not hold a vote: {cause}")]
     Malformed { path: PathBuf, cause: String },
 }
 

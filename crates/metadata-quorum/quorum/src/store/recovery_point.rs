@@ -2,7 +2,7 @@
 //!
 //! An unreadable batch is either a torn write from a power loss, which was never acknowledged, or corruption
 //! of data that this voter did acknowledge. The two look alike, but truncating the latter could lose
-//! committed entries, so corruption below the recovery point fails startup.
+//! committed entries, so corruption below the recovery point is damage.
 //!
 //! ```text
 //! 1\n                       version
@@ -21,7 +21,7 @@ use std::sync::Arc;
 use disk::{Disk, DiskFile, OpenMode};
 use model::Offset;
 
-const FILE: &str = "recovery-point";
+pub(crate) const FILE: &str = "recovery-point";
 const VERSION: &str = "1";
 /// The file has a fixed size, so a write changes only digits.
 const FILE_BYTES: usize = 32;

@@ -6,39 +6,33 @@
 //!
 //! A segment is synced before the next one is created, so a torn write can only be in the last segment, and
 //! on a voter only after the recovery point. A corrupt or missing batch anywhere else means that the disk
-//! lost durable data, and the log fails to open.
+//! lost durable data, and the log must be repaired (`damage`).
 
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use disk::{Disk, DiskFile};
 use model::{LeaderEpoch, Offset};
 
 use super::batch;
+use super::extent::{Extent, is_damage};
 use super::map::{BatchEntry, BatchMap};
 use super::recovery_point::RecoveryPoint;
 use super::scan::{ScanEnd, SegmentScan};
+
+/// The size of one read of a verification.
+const VERIFY_BYTES: usize = 1 << 20;
 
 /// An error while opening the log.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SegmentsError {
     #[error("cannot read {path}: {source}")]
     Io { path: PathBuf, source: io::Error },
-    #[error(
-        "{path} is damaged at byte {position}: {cause}; this is not a torn write, so acknowledged metadata \
-         is lost on this disk: restore the file or, if other voters are up, move __cluster_metadata-0 and \
-         meta.properties aside and format their directory again to replicate the log from them"
-    )]
+    #[error("{path} is damaged at byte {position}: {cause}")]
     Damaged { path: PathBuf, position: u64, cause: String },
-    #[error(
-        "the log in {dir} ends at offset {end}, but was written up to offset {synced}; acknowledged \
-         metadata is lost on this disk: restore the files or, if other voters are up, move \
-         __cluster_metadata-0 and meta.properties aside and format their directory again to replicate \
-         the log from them"
-    )]
+    #[error("the log in {dir} ends at offset {end}, but was written up to offset {synced}")]
     Short { dir: PathBuf, end: Offset, synced: Offset },
     #[error("{path} starts at offset {got}, the log before it ends at {expected}: a segment is missing")]
     Gap { path: PathBuf, expected: Offset, got: Offset },
@@ -46,6 +40,7 @@ pub(crate) enum SegmentsError {
 
 /// One file of the log.
 struct Segment {
+    path: Arc<Path>,
     base_offset: Offset,
     file: Arc<dyn DiskFile>,
     len: u64,
@@ -62,28 +57,22 @@ pub(crate) struct MetadataSegments {
     recovery_point: Option<RecoveryPoint>,
     /// The log end offset when the current sync began, lowered by any truncation since.
     syncing_to: Offset,
-}
-
-/// Bytes of the log in one file, to be read without holding a lock.
-pub(crate) struct Extent {
-    file: Arc<dyn DiskFile>,
-    position: u64,
-    len: usize,
-}
-
-impl Extent {
-    pub(crate) fn read(&self) -> io::Result<Bytes> {
-        let mut buffer = vec![0; self.len];
-        let count = self.file.read_at(&mut buffer, self.position)?;
-        if count < self.len { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(buffer.into()) }
-    }
+    /// The file and position of the first loaded batch that begins an epoch and is no control batch.
+    misplaced_epoch: Option<(PathBuf, u64)>,
 }
 
 impl MetadataSegments {
-    /// Opens an observer's log in `dir` and validates every batch. Any corruption in the last segment is
-    /// truncated, because the data is fetched again.
-    pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Result<Self, SegmentsError> {
-        Self::open_with(disk, dir, segment_bytes, None)
+    /// Opens an observer's log in `dir` and validates every batch. Corruption in the last segment is truncated as a
+    /// torn write, unless it is below `synced`.
+    pub(crate) fn open(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        segment_bytes: u64,
+        synced: Offset,
+    ) -> Result<Self, SegmentsError> {
+        let log = Self::open_with(disk, dir, segment_bytes, None, synced)?;
+        log.check_leader_changes()?;
+        Ok(log)
     }
 
     /// Opens a voter's log. Only a torn tail is truncated; everything that was once durable must be intact.
@@ -94,7 +83,8 @@ impl MetadataSegments {
     ) -> Result<Self, SegmentsError> {
         let point = RecoveryPoint::open(disk.as_ref(), dir)
             .map_err(|source| SegmentsError::Io { path: dir.to_owned(), source })?;
-        Self::open_with(disk, dir, segment_bytes, Some(point))
+        let synced = point.offset();
+        Self::open_with(disk, dir, segment_bytes, Some(point), synced)
     }
 
     fn open_with(
@@ -102,6 +92,7 @@ impl MetadataSegments {
         dir: &Path,
         segment_bytes: u64,
         recovery_point: Option<RecoveryPoint>,
+        torn_from: Offset,
     ) -> Result<Self, SegmentsError> {
         let io = |source| SegmentsError::Io { path: dir.to_owned(), source };
         let bases = list(disk.as_ref(), dir)?;
@@ -114,9 +105,10 @@ impl MetadataSegments {
             map: BatchMap::starting_at(0, start),
             recovery_point,
             syncing_to: start,
+            misplaced_epoch: None,
         };
         for (position, &base) in bases.iter().enumerate() {
-            log.load(base, position + 1 == bases.len())?;
+            log.load(base, (position + 1 == bases.len()).then_some(torn_from))?;
         }
         let (end, synced) = (log.map.end_offset(), log.synced());
         if end < synced {
@@ -144,6 +136,16 @@ impl MetadataSegments {
                 cause: format!("a batch of epoch {}, but this voter has seen none above {seen}", last.epoch),
             }),
         }
+    }
+
+    /// Rejects an epoch that begins with records, which reveals a flipped epoch that is still in order.
+    pub(super) fn check_leader_changes(&self) -> Result<(), SegmentsError> {
+        let Some((path, position)) = self.misplaced_epoch.clone() else { return Ok(()) };
+        Err(SegmentsError::Damaged {
+            path,
+            position,
+            cause: "an epoch begins without a leader change".to_owned(),
+        })
     }
 
     /// Syncs the recovered files and their directory. A killed process may have left unsynced data, and Raft
@@ -183,8 +185,8 @@ impl MetadataSegments {
         }
     }
 
-    /// Reads one segment's headers into the map.
-    fn load(&mut self, base: Offset, is_last: bool) -> Result<(), SegmentsError> {
+    /// Reads one segment's headers into the map. It may have a torn write at or above `torn_from`.
+    fn load(&mut self, base: Offset, torn_from: Option<Offset>) -> Result<(), SegmentsError> {
         let path = segment_path(&self.dir, base);
         let io = |source| SegmentsError::Io { path: path.clone(), source };
         let expected = self.map.end_offset();
@@ -193,7 +195,22 @@ impl MetadataSegments {
         }
         let file = self.disk.open_private(&path).map_err(io)?;
         let mut scan = SegmentScan::new(file.as_ref(), expected, self.map.last().map(|slot| slot.epoch));
-        while let Some((header, position)) = scan.next_header().map_err(io)? {
+        loop {
+            let (header, position) = match scan.next_header() {
+                Ok(Some(found)) => found,
+                Ok(None) => break,
+                Err(error) if is_damage(&error) => {
+                    return Err(SegmentsError::Damaged {
+                        path,
+                        position: scan.position(),
+                        cause: error.to_string(),
+                    });
+                }
+                Err(error) => return Err(io(error)),
+            };
+            if !header.is_control && self.map.last().is_some_and(|last| last.epoch != header.epoch) {
+                self.misplaced_epoch.get_or_insert_with(|| (path.clone(), position));
+            }
             let position = u32::try_from(position).map_err(|_| io(io::ErrorKind::FileTooLarge.into()))?;
             let slot = BatchEntry { base_offset: header.base_offset, epoch: header.epoch, position };
             self.map.push(slot, header.records);
@@ -201,7 +218,7 @@ impl MetadataSegments {
         let mut len = scan.position();
         match scan.end() {
             ScanEnd::Clean => {}
-            ScanEnd::Bad(cause) if is_last && self.map.end_offset() >= self.synced() => {
+            ScanEnd::Bad(cause) if torn_from.is_some_and(|from| self.map.end_offset() >= from) => {
                 let end = self.map.end_offset();
                 tracing::warn!(path = %path.display(), position = len, %end, cause,
                     "truncating a torn write at the end of the metadata log");
@@ -212,7 +229,7 @@ impl MetadataSegments {
             }
         }
         len = len.min(file.len().map_err(io)?);
-        self.segments.push_back(Segment { base_offset: base, file, len });
+        self.segments.push_back(Segment { path: path.into(), base_offset: base, file, len });
         Ok(())
     }
 
@@ -253,7 +270,7 @@ impl MetadataSegments {
         file.truncate(0)?;
         file.sync()?;
         self.disk.sync_dir(&self.dir)?;
-        self.segments.push_back(Segment { base_offset, file, len: 0 });
+        self.segments.push_back(Segment { path: path.into(), base_offset, file, len: 0 });
         Ok(())
     }
 
@@ -284,7 +301,19 @@ impl MetadataSegments {
             next += 1;
         }
         let len = usize::try_from(end - start).ok()?;
-        Some((Extent { file: segment.file.clone(), position: start, len }, next))
+        let batches = (from..next).filter_map(|index| self.map.get(index)).collect();
+        let (file, path) = (segment.file.clone(), segment.path.clone());
+        Some((Extent { file, path, position: start, len, batches }, next))
+    }
+
+    /// Locates all batches, for a verification.
+    pub(crate) fn extents(&self) -> Vec<Extent> {
+        let (mut extents, mut next) = (Vec::new(), self.map.first_index());
+        while let Some((extent, after)) = self.extent(next, self.map.next_index(), VERIFY_BYTES) {
+            extents.push(extent);
+            next = after;
+        }
+        extents
     }
 
     /// Durably removes batch `index` and all later ones. The next write goes to the same position, and a

@@ -50,6 +50,7 @@ fn options(disk: &MemDisk, segment_bytes: u64) -> RaftStoreOptions {
         node: NodeId::new(0),
         directory: DirectoryId::from_u128(9),
         segment_bytes,
+        has_leader_changes: false,
     }
 }
 
@@ -284,10 +285,11 @@ fn bit_flip_anywhere_in_synced_data_fails_startup() {
                 vote_and_entries(&mut reopen(&disk, segment_bytes).expect("the log is intact")).await;
             for (path, at) in covered_bytes(&disk) {
                 disk.flip(&path, at, 1).expect("there is such a byte");
-                let error = reopen(&disk, segment_bytes).err().expect("refused").to_string();
+                let error = reopen(&disk, segment_bytes).err().expect("refused");
+                assert!(error.is_damage(), "{error}");
+                let error = error.to_string();
                 let name = path.file_name().and_then(|name| name.to_str()).expect("ours");
                 assert!(error.contains(&format!("{name} is damaged at byte")), "{error}");
-                assert!(error.contains("replicate the log from them"), "{error}");
                 disk.flip(&path, at, 1).expect("there is such a byte");
             }
             let after = vote_and_entries(&mut reopen(&disk, segment_bytes).expect("repaired")).await;

@@ -151,7 +151,7 @@ impl QuorumServer {
             vote: Some(to_vote(&response.vote)),
             granted: response.vote_granted && may_vote,
             last_log_id: response.last_log_id.as_ref().map(to_log_id),
-            catching_up: !self.eligibility.is_complete(),
+            catching_up: !self.eligibility.is_complete() || self.eligibility.damage().is_some(),
             directory: self.peers.directory.as_bytes().to_vec(),
             voters,
             is_leaderless: self.is_leaderless(),
@@ -258,7 +258,7 @@ impl QuorumServer {
             Ok(_) => candidate_epoch.is_none_or(is_ahead),
             Err(error) => matches!(error, RouteError::MyDirectory { .. }),
         };
-        if let Some(route) = route.filter(|_| is_of_another) {
+        if let Some(route) = route.filter(|_| is_of_another && !self.eligibility.is_repairing()) {
             let evidence =
                 format!("voter {} of this cluster's existing quorum has contacted it", route.from_node);
             self.eligibility.stop_as_second_quorum(self.peers.node, &evidence);

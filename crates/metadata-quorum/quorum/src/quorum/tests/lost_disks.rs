@@ -35,7 +35,7 @@ impl TestQuorum {
     }
 
     /// Waits until the node may vote again.
-    async fn wait_until_voting(&self, at: usize) {
+    pub(super) async fn wait_until_voting(&self, at: usize) {
         let quorum = &self.running[at].as_ref().expect("up").quorum;
         let deadline = Instant::now() + Duration::from_secs(5);
         while quorum.inspect().log.is_some_and(|log| log.catching_up) {
@@ -47,7 +47,11 @@ impl TestQuorum {
 
 /// Starts three voters that have all applied `count` records. Also returns the indexes of the leader and the
 /// followers.
-async fn cluster_with(tuning: QuorumTuning, is_dynamic: bool, count: i64) -> (TestQuorum, [usize; 3]) {
+pub(super) async fn cluster_with(
+    tuning: QuorumTuning,
+    is_dynamic: bool,
+    count: i64,
+) -> (TestQuorum, [usize; 3]) {
     let mut cluster = TestQuorum::formatted(tuning, is_dynamic);
     for at in 0..3 {
         cluster.start_node(at).await;

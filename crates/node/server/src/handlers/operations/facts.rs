@@ -105,7 +105,20 @@ fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts {
         configured_keys: configured_keys(context, &versioned.image),
         differing_settings: differing_settings(context),
         controller_settings: controller_settings(context, &versioned.image),
+        metadata_damage: context.controller.get().and_then(|it| it.quorum.damage()).into_iter().collect(),
+        damaged_metadata_copies: damaged_metadata_copies(context),
     }
+}
+
+fn damaged_metadata_copies(context: &NodeContext) -> Vec<String> {
+    // The listing may hang too.
+    if context.metadata_disk_hang().is_some()
+        || context.broker.as_ref().is_some_and(|it| it.data.has_hung_dir())
+    {
+        return Vec::new();
+    }
+    let copies = quorum::damaged_copies(context.diagnosis.disk.as_ref(), &context.config.metadata_log_dir);
+    copies.unwrap_or_default().iter().map(|path| path.display().to_string()).collect()
 }
 
 fn differing_settings(context: &NodeContext) -> Vec<SettingDifference> {
