@@ -3,10 +3,10 @@
 //! The layout is compact, so that a million partitions fit in memory: lists are boxed slices, and lists that
 //! are almost always empty take one pointer.
 
-use model::{DirectoryId, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, Uuid};
+use model::{DirectoryId, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionIndex, TopicId, Uuid};
 use record_schemas::metadata::{
     BalancerMove, MetadataVersion, MoveKind, PartitionChangeRecord, PartitionRecord, PartitionRestore,
-    RecoveredLogs,
+    RecoveredLogs, RestartedLog,
 };
 
 use crate::error::ReplayError;
@@ -107,6 +107,8 @@ pub struct PartitionRegistration {
 pub struct RareFields {
     unclean_epoch: LeaderEpoch,
     recovered_logs: Option<RecoveredLogs>,
+    unconfirmed: CompactNodeList,
+    restarted_log: Option<RestartedLog>,
     restore: Option<PartitionRestore>,
     balancer_move: Option<BalancerMove>,
 }
@@ -126,6 +128,28 @@ impl PartitionRegistration {
     /// Returns the ends of the replicas' logs, from a quorum recovery until the partition has a leader.
     pub fn recovered_logs(&self) -> Option<&RecoveredLogs> {
         self.rare.as_ref()?.recovered_logs.as_ref()
+    }
+
+    /// Returns the replicas that had all committed records, but may lead only after a comparison of the logs.
+    pub fn unconfirmed(&self) -> &[NodeId] {
+        self.rare.as_ref().map_or(&[], |it| &it.unconfirmed[..])
+    }
+
+    /// Whether a log that ends in `epoch` at `end` has records that a leader lacked when it returned from an unclean stop.
+    pub fn is_ahead_of_restarted_leader(&self, epoch: LeaderEpoch, end: Offset) -> bool {
+        self.restarted_log().is_some_and(|it| epoch.get() <= it.leader_epoch && end.get() > it.end_offset)
+    }
+
+    fn restarted_log(&self) -> Option<&RestartedLog> {
+        self.rare.as_ref()?.restarted_log.as_ref()
+    }
+
+    /// Returns the unconfirmed replicas after a change to `next`. Kafka's and earlier controllers do not update them.
+    fn unconfirmed_after(&self, record: &PartitionChangeRecord, next: &Self) -> CompactNodeList {
+        let mut unconfirmed = self.unconfirmed().to_vec();
+        update_nodes(&mut unconfirmed, record.unconfirmed_replicas.as_ref());
+        let is_in_sync = |node: &NodeId| next.leader.is_some() && next.isr.contains(node);
+        unconfirmed.into_iter().filter(|node| next.replicas.contains(node) && !is_in_sync(node)).collect()
     }
 
     /// Returns the last restore from the trash.
@@ -179,6 +203,8 @@ impl PartitionRegistration {
         let rare = RareFields {
             unclean_epoch: LeaderEpoch::new(record.unclean_epoch),
             recovered_logs: record.recovered_logs.clone(),
+            unconfirmed: nodes(&record.unconfirmed_replicas),
+            restarted_log: record.restarted_log.clone(),
             restore: record.restore.clone(),
             balancer_move: record.balancer_move.clone(),
         };
@@ -227,6 +253,13 @@ impl PartitionRegistration {
         let rare = RareFields {
             unclean_epoch: if is_unclean { next.leader_epoch } else { self.unclean_epoch() },
             recovered_logs: logs.cloned(),
+            unconfirmed: self.unconfirmed_after(record, &next),
+            restarted_log: record
+                .restarted_log
+                .as_ref()
+                .or(self.restarted_log())
+                .filter(|_| !is_unclean)
+                .cloned(),
             restore: record.restore.as_ref().or(self.restore()).cloned(),
             balancer_move: record.balancer_move.clone().or_else(|| self.move_after(&next)),
         };
@@ -284,6 +317,8 @@ impl PartitionRegistration {
             eligible_leader_replicas: elr_ids(&self.elr),
             last_known_elr: elr_ids(&self.last_known_elr),
             recovered_logs: self.recovered_logs().cloned(),
+            unconfirmed_replicas: numbers(self.unconfirmed()),
+            restarted_log: self.restarted_log().cloned(),
             unclean_epoch: self.unclean_epoch().get(),
             restart_epoch: self.restart_epoch.get(),
             restore: self.restore().cloned(),

@@ -57,6 +57,8 @@ pub mod fault_kind {
     pub const UNAGREED_REMOVAL: i8 = 13;
     /// Compaction waits for disk space after a config change.
     pub const COMPACTION_POSTPONED: i8 = 14;
+    /// The partition is offline, and this replica may lead only after a comparison with the others in `isr`.
+    pub const UNCONFIRMED: i8 = 15;
 }
 
 impl MirrorPartitionStatus {

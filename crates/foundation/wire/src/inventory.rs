@@ -4,6 +4,7 @@
 //! BrokerRegistration     tags { is complete bool | (topic | partitions { i32 }) up to the field's end }
 //!                        tags { previous broker epoch i64 | damaged logs, encoded as in the line above }
 //!                        tags { (topic | topic id | logs { partition i32 | epoch i32 | end offset i64 }) up to the end }
+//!                        tags { stopped uncleanly }
 //! AssignReplicasToDirs   directories { topics { partitions { index | tags { has records } } } }
 //! ```
 //!
@@ -24,6 +25,8 @@ model::private_tags! {
     INVENTORY_DAMAGE: i32 = 0x4b4a in ["BrokerRegistrationRequest"];
     /// The ends of the broker's logs.
     INVENTORY_ENDS: i32 = 0x4b4b in ["BrokerRegistrationRequest"];
+    /// Marks a start without the clean shutdown marker of a log directory.
+    UNCLEAN_STOP: i32 = 0x4b8c in ["BrokerRegistrationRequest"];
     /// Marks a log as non-empty.
     HAS_RECORDS: i32 = 0x4b49 in ["AssignReplicasToDirsRequest.PartitionData"];
 }
@@ -34,6 +37,7 @@ pub struct Inventory {
     logs: Bytes,
     damage: Option<Bytes>,
     ends: Option<Bytes>,
+    is_unclean_stop: bool,
 }
 
 /// The end of one log of a topic.
@@ -65,6 +69,7 @@ impl Inventory {
             logs: write_logs(vec![u8::from(coverage == Coverage::Complete)], logs),
             damage: None,
             ends: None,
+            is_unclean_stop: false,
         }
     }
 
@@ -96,11 +101,17 @@ impl Inventory {
         Self { ends: Some(field.into()), ..self }
     }
 
+    /// Reports whether a log directory had no clean shutdown marker. It may then be a snapshot of the previous run.
+    pub fn with_unclean_stop(self, is_unclean_stop: bool) -> Self {
+        Self { is_unclean_stop, ..self }
+    }
+
     /// Adds the inventory to `request`.
     pub fn add_to(&self, mut request: BrokerRegistrationRequest) -> BrokerRegistrationRequest {
         request.unknown_tagged_fields.insert(INVENTORY_LOGS, self.logs.clone());
         request.unknown_tagged_fields.extend(self.damage.clone().map(|field| (INVENTORY_DAMAGE, field)));
         request.unknown_tagged_fields.extend(self.ends.clone().map(|field| (INVENTORY_ENDS, field)));
+        request.unknown_tagged_fields.extend(self.is_unclean_stop.then_some((UNCLEAN_STOP, Bytes::new())));
         request
     }
 }
@@ -146,6 +157,11 @@ pub fn read_ends(
         }
     }
     Some(())
+}
+
+/// Whether a registration reports a log directory without a clean shutdown marker.
+pub fn is_unclean_stop(request: &BrokerRegistrationRequest) -> bool {
+    request.unknown_tagged_fields.contains_key(&UNCLEAN_STOP)
 }
 
 fn write_logs(mut field: Vec<u8>, logs: &[&TopicPartition]) -> Bytes {
@@ -215,7 +231,12 @@ mod tests {
         let whole = of(&[("orders", 0), ("orders", 7)], Coverage::Complete).logs;
         for length in (0..whole.len()).filter(|&length| length != 1) {
             assert_eq!(
-                round_trip(&Inventory { logs: whole.slice(..length), damage: None, ends: None }),
+                round_trip(&Inventory {
+                    logs: whole.slice(..length),
+                    damage: None,
+                    ends: None,
+                    is_unclean_stop: false
+                }),
                 None,
                 "{length} bytes"
             );

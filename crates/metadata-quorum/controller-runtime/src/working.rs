@@ -457,7 +457,9 @@ fn log_rejection(rejection: &Rejection, api: impl std::fmt::Debug) {
 fn is_unclean_election(record: &MetadataRecord) -> bool {
     const RECOVERING: i8 = LeaderRecoveryState::Recovering as i8;
     matches!(record, MetadataRecord::PartitionChange(change)
-        if change.leader >= 0 && (change.leader_recovery_state == RECOVERING || !change.compared_logs.is_empty()))
+        if change.leader >= 0
+            && change.cause != ChangeCause::LogsCompared as i8
+            && (change.leader_recovery_state == RECOVERING || !change.compared_logs.is_empty()))
 }
 
 /// Returns the unfenced brokers of `image`, with their addresses on `listener`.

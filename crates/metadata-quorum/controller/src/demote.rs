@@ -66,6 +66,10 @@ fn demote(view: &ControllerView<'_>, node: NodeId, is_hung: bool, records: &mut 
         let leaves_isr =
             elects_from_elr || image.excludes_from_isr(partition, node, rules.min_insync_replicas);
         let mut change = PartitionChangeBuilder::new(partition, rules);
+        if elects_from_elr {
+            // A hung leader cannot report its log, and is itself the one faulty node that the cluster must survive.
+            change.unconfirmed.clear();
+        }
         if leaves_isr {
             change.isr.retain(|member| *member != node);
         }

@@ -7,7 +7,8 @@
 //! Two rules ensure safety. Without ELR, the ISR never becomes empty: its last member stays in it even when
 //! it is down, because it is the only replica with every committed record. With ELR, the ISR may become
 //! empty, and the ELR tracks those replicas. When both are empty, the [last known ELR](last_known_elr)
-//! says which replica to wait for.
+//! says which replica to wait for. An unconfirmed replica is no clean choice until [`crate::unclean_recovery`] has
+//! compared its log.
 //!
 //! Replay bumps the partition epoch for every record, and the leader epoch if the record sets a leader.
 
@@ -55,6 +56,8 @@ pub struct PartitionChangeBuilder<'a> {
     pub recovering: bool,
     /// A broker whose replica has lost data and must leave the ELR.
     pub loss: Option<(NodeId, DataLoss)>,
+    /// The replicas that may lead only after a comparison of the logs.
+    pub unconfirmed: Vec<NodeId>,
     /// The type of election to run.
     pub election: ElectionType,
     /// The changed directory assignments.
@@ -73,6 +76,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             adding: before.adding.to_vec(),
             recovering: is_recovering(before),
             loss: None,
+            unconfirmed: before.unconfirmed().to_vec(),
             election: ElectionType::Online,
             directories: BTreeMap::new(),
         }
@@ -87,6 +91,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         default_dir: impl Fn(NodeId) -> DirectoryId,
     ) -> Option<PartitionChangeRecord> {
         self.complete_reassignment();
+        self.update_unconfirmed();
         let before = self.before;
         let can_lead = |node| before.directory(node).is_some_and(|dir| acceptable(node, dir));
         let is_replaced = self.replace_lost_isr(&can_lead);
@@ -100,9 +105,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         // A leader that fails in this very change takes precedence over the last known ELR, so wait for it to
         // return.
         let last_known = last_known.filter(|_| before.leader.is_none_or(|leader| self.is_recreated(leader)));
-        let isr: &[NodeId] = if is_isr_unproven { &[] } else { &self.isr };
+        let isr = &self.confirmed(if is_isr_unproven { &[] } else { &self.isr });
         let (replicas, degraded) = (&self.replicas, &self.rules.degraded);
-        let candidates = Candidates { replicas, isr, elr: &elr, leader: before.leader, last_known, degraded };
+        let (eligible, leader) = (&self.confirmed(&elr), before.leader);
+        let candidates = Candidates { replicas, isr, elr: eligible, leader, last_known, degraded };
         let elected = elect(&candidates, self.election, |node| acceptable(node, directory(node)));
         let leader_changes = elected.leader != self.before.leader;
         let unclean = leader_changes && elected.unclean;
@@ -126,24 +132,48 @@ impl<'a> PartitionChangeBuilder<'a> {
         if unclean || self.isr.len() >= self.rules.min_insync_replicas {
             elr.clear();
         }
-        let mut record = PartitionChangeRecord {
-            partition_id: partition.get(),
-            topic_id: topic,
-            leader: self.leader_field(elected, leader_changes),
-            ..PartitionChangeRecord::default()
-        };
+        let no_op =
+            PartitionChangeRecord { partition_id: partition.get(), topic_id: topic, ..Default::default() };
+        let mut record = no_op.clone();
+        record.leader = self.leader_field(elected, leader_changes);
         self.write_isr(&mut record, &elr, unclean);
         self.write_last_known_elr(&mut record, &elr, last_known_elr);
+        self.write_unconfirmed(&mut record, elected);
         self.write_assignment(&mut record, default_dir);
         if self.recovering != is_recovering(self.before) {
             record.leader_recovery_state = i8::from(self.recovering);
         }
-        let no_op = PartitionChangeRecord {
-            partition_id: record.partition_id,
-            topic_id: topic,
-            ..PartitionChangeRecord::default()
-        };
         (record != no_op).then_some(record)
+    }
+
+    /// Updates the unconfirmed replicas before the election.
+    fn update_unconfirmed(&mut self) {
+        let mut nodes = std::mem::take(&mut self.unconfirmed);
+        // Without ELR, nothing else records which replicas the last ISR member can be compared with.
+        if !self.rules.elr_enabled && (1..self.rules.min_insync_replicas).contains(&self.isr.len()) {
+            nodes.extend(self.before.isr.iter().filter(|node| !self.isr.contains(node)));
+        }
+        nodes.retain(|node| {
+            let has_caught_up = self.before.leader.is_some() && self.isr.contains(node);
+            self.replicas.len() > 1
+                && self.replicas.contains(node)
+                && !has_caught_up
+                && !self.is_recreated(*node)
+        });
+        nodes.sort_unstable();
+        nodes.dedup();
+        self.unconfirmed = nodes;
+    }
+
+    fn confirmed(&self, nodes: &[NodeId]) -> Vec<NodeId> {
+        nodes.iter().copied().filter(|node| !self.unconfirmed.contains(node)).collect()
+    }
+
+    /// Like the ELR, the list ends once a leader can commit records without its members.
+    fn write_unconfirmed(&self, record: &mut PartitionChangeRecord, elected: ElectionResult) {
+        let can_commit = elected.leader.is_some() && self.isr.len() >= self.rules.min_insync_replicas;
+        let nodes: &[NodeId] = if can_commit || elected.unclean { &[] } else { &self.unconfirmed };
+        record.unconfirmed_replicas = (nodes != self.before.unconfirmed()).then(|| ids(nodes));
     }
 
     /// Asserts that, except in an unclean election, the leader has every committed record.

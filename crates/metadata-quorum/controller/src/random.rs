@@ -246,7 +246,12 @@ fn interrupt(cluster: &mut TestCluster, step: TestStep, prefix: usize) {
     for (topic, index, partition) in view.partitions().filter(|(_, _, partition)| partition.leader.is_none())
     {
         let can_lead = partition.isr.iter().chain(partition.elr.iter()).any(|node| view.is_active(*node));
-        assert!(!can_lead, "{}-{index} is offline although a replica could lead: {partition:?}", topic.name);
+        let awaits_log = partition.unconfirmed().iter().any(|node| !view.is_active(*node));
+        assert!(
+            !can_lead || awaits_log,
+            "{}-{index} is offline although a replica could lead: {partition:?}",
+            topic.name
+        );
     }
 }
 

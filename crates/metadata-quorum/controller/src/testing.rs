@@ -265,6 +265,8 @@ fn partition_record(
         eligible_leader_replicas: list("elr"),
         last_known_elr: list("last"),
         recovered_logs: None,
+        unconfirmed_replicas: Vec::new(),
+        restarted_log: None,
         unclean_epoch: Default::default(),
         restart_epoch: Default::default(),
         restore: None,

@@ -15,6 +15,10 @@
 //!
 //! After an outage, brokers return within moments of each other, and the first may have the shortest log. An election
 //! that was not requested therefore waits for the others for a short time.
+//!
+//! The same comparison elects an [unconfirmed] replica cleanly.
+
+mod unconfirmed;
 
 use std::time::Duration;
 
@@ -28,7 +32,7 @@ use crate::elect::ElectionType;
 use crate::fence::TopicElectionConfig;
 use crate::partition_change::PartitionChangeBuilder;
 use crate::replica_logs::{LogQuery, ReportedLogEnd, most_advanced};
-use crate::view::ControllerView;
+use crate::view::{ControllerView, MIN_INSYNC_REPLICAS};
 use crate::voter_settings::UNCLEAN_LEADER_ELECTION;
 
 /// The time after a broker's return for which an election waits for the other replicas, as in KIP-966.
@@ -49,7 +53,9 @@ pub fn is_affected_by(image: &Image, records: &[MetadataRecord]) -> bool {
         MetadataRecord::PartitionChange(change) => image
             .partition(change.topic_id, PartitionIndex::new(change.partition_id))
             .is_some_and(|partition| partition.leader.is_none()),
-        MetadataRecord::Config(config) => config.name == UNCLEAN_LEADER_ELECTION,
+        MetadataRecord::Config(config) => {
+            config.name == UNCLEAN_LEADER_ELECTION || config.name == MIN_INSYNC_REPLICAS
+        }
         MetadataRecord::RegisterBroker(_)
         | MetadataRecord::UnregisterBroker(_)
         | MetadataRecord::RegisterController(_)
@@ -65,7 +71,7 @@ pub fn decide(view: &ControllerView<'_>) -> Decision<RecoveryProgress> {
     {
         let election = UncleanElection::new(view, topic, index, partition);
         let Some(trigger) = election.trigger() else { continue };
-        if election.awaits_brokers(trigger) {
+        if trigger != Trigger::Unconfirmed && election.awaits_brokers(trigger) {
             progress.is_waiting = true;
             continue;
         }
@@ -85,7 +91,7 @@ pub fn decide(view: &ControllerView<'_>) -> Decision<RecoveryProgress> {
     Decision::new(records, progress).divisible()
 }
 
-/// The reason for an unclean election without a request.
+/// The reason for an election without a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trigger {
     /// `unclean.leader.election.enable` is true.
@@ -96,11 +102,14 @@ enum Trigger {
     AllAvailable,
     /// A broker that a restore from the trash waits for is available.
     Restored,
+    /// Enough replicas are available to confirm one, which is a clean election.
+    Unconfirmed,
 }
 
 impl Trigger {
     fn cause(self) -> ChangeCause {
         match self {
+            Self::Unconfirmed => ChangeCause::LogsCompared,
             Self::Enabled => ChangeCause::UncleanElectionEnabled,
             Self::LastKnown | Self::AllAvailable | Self::Restored => ChangeCause::NoCompleteReplica,
         }
@@ -115,6 +124,8 @@ pub(crate) struct UncleanElection<'a> {
     partition: &'a PartitionRegistration,
     /// The query for each available replica, in the order that decides between equal logs.
     candidates: Vec<LogQuery>,
+    /// Whether the most advanced candidate has all committed records.
+    is_clean: bool,
 }
 
 impl<'a> UncleanElection<'a> {
@@ -142,7 +153,7 @@ impl<'a> UncleanElection<'a> {
                 partition.restore().is_some_and(|restore| restore.awaited.contains(&it.broker.get()));
             (last_known.unwrap_or(usize::MAX), !is_awaited, partition.adding.contains(&it.broker))
         });
-        Self { view, topic, index, partition, candidates }
+        Self { view, topic, index, partition, candidates, is_clean: false }.with_unconfirmed()
     }
 
     /// Returns the queries that have not completed. A sole candidate needs none, unless it must show a restored copy.
@@ -161,14 +172,24 @@ impl<'a> UncleanElection<'a> {
         let logs: Vec<_> = self.candidates.iter().map(|it| (it.broker, self.log_end(it))).collect();
         let leader = match is_planted!(UncleanElectsFirstReplica) {
             true => partition.replicas.iter().copied().find(|node| self.is_available(*node)),
-            false => most_advanced(&logs, partition.last_known_elr.first().copied()),
+            false => most_advanced(&self.electable(&logs), partition.last_known_elr.first().copied()),
         }?;
         let rules = TopicElectionConfig::for_topic(view, self.topic).for_partition(partition);
         let mut change = PartitionChangeBuilder::new(partition, rules);
-        change.election = ElectionType::Unclean(leader);
+        if self.is_clean {
+            change.isr = vec![leader];
+            change.unconfirmed.retain(|node| *node != leader);
+        } else {
+            change.election = ElectionType::Unclean(leader);
+        }
         let can_lead = |node, dir| view.can_lead(node, dir);
         let mut record =
             change.build((self.topic.id, self.index), can_lead, |node| view.default_dir(node))?;
+        if self.is_clean {
+            record.cause = ChangeCause::LogsCompared as i8;
+            record.compared_logs = logs.into_iter().map(compared_log).collect();
+            return Some(record.into());
+        }
         // A complete replica takes precedence, if one is available.
         if record.leader_recovery_state > 0 || self.is_recovering() {
             record.compared_logs = logs.into_iter().map(compared_log).collect();
@@ -184,6 +205,9 @@ impl<'a> UncleanElection<'a> {
 
     fn trigger(&self) -> Option<Trigger> {
         let partition = self.partition;
+        if self.is_clean {
+            return Some(Trigger::Unconfirmed);
+        }
         // Without the balancer's incomplete copy, the partition would wait for one of its own replicas.
         let is_copy =
             |it: &LogQuery| partition.running_move().is_some() && partition.adding.contains(&it.broker);
@@ -200,6 +224,9 @@ impl<'a> UncleanElection<'a> {
         let holders = self.awaited_by_restore();
         if !holders.is_empty() {
             return holders.iter().any(|node| self.is_available(*node)).then_some(Trigger::Restored);
+        }
+        if self.lacks_logs_to_compare() {
+            return None;
         }
         let awaited = match *partition.isr {
             [] if partition.elr.is_empty() => {
@@ -265,7 +292,9 @@ impl<'a> UncleanElection<'a> {
 
     /// Whether a replica that fails to report prevents the election, because the metadata does not say which is best.
     fn needs_all_logs(&self, trigger: Trigger) -> bool {
-        trigger == Trigger::AllAvailable || (trigger == Trigger::LastKnown && self.is_recovering())
+        trigger == Trigger::AllAvailable
+            || (trigger == Trigger::LastKnown && self.is_recovering())
+            || (trigger == Trigger::Unconfirmed && self.retries_queries())
     }
 
     fn is_recovering(&self) -> bool {

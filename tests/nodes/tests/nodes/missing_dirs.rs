@@ -210,7 +210,7 @@ fn records_that_only_a_returning_directory_has_are_set_aside() {
     });
 }
 
-/// A rollback of the block device keeps the file ID of the running marker, so the election seems to be clean.
+/// A rollback of the block device keeps the file ID of the running marker, and with a min ISR of 1 no logs are compared.
 #[test]
 fn committed_records_are_set_aside_when_a_snapshot_of_a_running_broker_leads() {
     run(async {

@@ -156,7 +156,12 @@ impl RemovedLog {
 
 fn observe(view: BrokerView<'_>, key: PartitionKey, log: &mut Log) -> UnassignedLog {
     UnassignedLog {
-        is_overlooked: view.partition(key).is_some_and(|it| log.observe_election(it.unclean_epoch(), false)),
+        is_overlooked: view.partition(key).is_some_and(|it| {
+            log.observe_election(it.unclean_epoch(), false)
+                || log
+                    .latest_epoch()
+                    .is_some_and(|epoch| it.is_ahead_of_restarted_leader(epoch, log.end_offset()))
+        }),
         is_empty: log.size_bytes() == 0,
         epoch: log.latest_epoch().unwrap_or_default(),
     }

@@ -57,6 +57,7 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
         check_offline(node, report);
         check_faults(cluster, node, report);
         check_held(node, report);
+        check_unconfirmed(node, report);
         check_postponed(node, report);
         check_evicted(node, report);
         // A node that has a trash repeats its entries in `retained`.
@@ -110,6 +111,29 @@ fn check_held(node: &NodeObservation, report: &mut HealthReport) {
             format!("broker {} holds deletions since its migration, so topics keep growing: {}", node.id, text::some_of(&held)),
             "compare these settings with those that Kafka ran with, and correct them. Then run `kastle migrate \
              confirm-deletions --config FILE` on the broker's machine; with --dry-run it only shows what will be deleted",
+        );
+    }
+}
+
+/// Reports the offline partitions whose election waits for the logs of other brokers.
+fn check_unconfirmed(node: &NodeObservation, report: &mut HealthReport) {
+    let names: Vec<String> = node.faults(fault_kind::UNCONFIRMED).map(name).collect();
+    let mut peers: Vec<i32> = node.faults(fault_kind::UNCONFIRMED).flat_map(|it| &it.isr).copied().collect();
+    peers.sort_unstable();
+    peers.dedup();
+    if !peers.is_empty() {
+        let (id, names, peers) = (node.id, text::some_of(&names), text::list(&peers));
+        report.error(
+            (Check::Records, "election-awaits-replicas"),
+            &[id],
+            format!(
+                "broker {id} cannot prove that its logs are current, as after an unclean stop, so it leads only after a \
+                 comparison with other replicas: {names}"
+            ),
+            &format!(
+                "start these brokers, with their disks: {peers}. If one cannot return, start all others and use `kastle \
+                 leaders elect --unclean TOPIC:PARTITION`, which loses the records that no running replica has"
+            ),
         );
     }
 }

@@ -262,6 +262,7 @@ fn each_fault_of_a_replica_is_a_problem_unless_the_release_reports_none() {
         (fault_kind::REMOTE_DIVERGED, "remote-segments-diverged[2]"),
         (fault_kind::TIERING_UNSET, "tiering-config-lost[2]"),
         (fault_kind::DELETION_HELD, "deletions-held[2]"),
+        (fault_kind::UNCONFIRMED, "election-awaits-replicas[2]"),
         (fault_kind::COMPACTION_POSTPONED, "compaction-postponed[2]"),
         (fault_kind::REPORTED_TRASH_EVICTED, "trash-evicted[2]"),
     ] {

@@ -91,10 +91,20 @@ fn partition(record: &PartitionChangeRecord, change: &Change, facts: &BatchFacts
             found.text += &format!("; the controller compared the logs of brokers {}", logs.join(", "));
         }
     }
-    if record.leader >= 0 && (record.leader_recovery_state > 0 || !record.compared_logs.is_empty()) {
+    let is_clean = record.compared_logs.is_empty() || record.cause == ChangeCause::LogsCompared as i8;
+    if record.leader >= 0 && (record.leader_recovery_state > 0 || !is_clean) {
         found.text += "; the election was unclean, so acknowledged records may be lost";
     } else if record.leader == -1 {
         found.text += "; no other replica could be elected";
+    }
+    let is_restart = matches!(
+        ChangeCause::from_code(record.cause),
+        Some(ChangeCause::BrokerRestarted | ChangeCause::UncleanRestart)
+    );
+    if is_restart && record.unconfirmed_replicas.as_ref().is_some_and(|it| it.contains(&record.cause_broker))
+    {
+        found.text += "; its log may be outdated, so it leads only after a comparison of min.insync.replicas logs: \
+                       start the other ISR, ELR and unconfirmed replicas";
     }
     Some(found)
 }
@@ -260,6 +270,7 @@ fn describe(stored: ChangeCause, broker: i32) -> Cause {
                 "the ISR meets the new min.insync.replicas, so records are committed without the ELR",
             );
         }
+        C::LogsCompared => return cause("logs-compared", "the complete replicas had stopped uncleanly"),
         C::NoCompleteReplica => {
             return cause("no-complete-replica", "no replica was known to have all committed records");
         }

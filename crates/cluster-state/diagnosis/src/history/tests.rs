@@ -133,6 +133,19 @@ fn a_stored_cause_wins_over_the_other_records_of_its_batch() {
 }
 
 #[test]
+fn a_comparison_after_unclean_stops_is_explained_and_is_clean() {
+    let explain = |record: PartitionChangeRecord| {
+        after_creation(&[record.into()])[0].cause.as_ref().expect("a cause").text.clone()
+    };
+    let mut restart = change(-1, &[], Some((ChangeCause::BrokerRestarted, 1)));
+    restart.unconfirmed_replicas = Some(vec![1]);
+    assert!(explain(restart).contains("leads only after a comparison"));
+    let mut election = change(2, &[2], Some((ChangeCause::LogsCompared, -1)));
+    election.compared_logs = vec![ComparedLog::default(); 2];
+    assert!(!explain(election).contains("may be lost"));
+}
+
+#[test]
 fn an_unclean_election_shows_the_logs_that_were_compared() {
     let log = |(broker_id, leader_epoch, end_offset)| ComparedLog { broker_id, leader_epoch, end_offset };
     let elected = PartitionChangeRecord {

@@ -59,10 +59,12 @@ pub enum ChangeCause {
     BalancerCanceled = 25,
     /// The broker reported a hung or slow disk, or metadata that does not advance.
     BrokerDegraded = 26,
+    /// The complete replicas returned from unclean stops, so the controller compared their logs. The election is clean.
+    LogsCompared = 28,
 }
 
 impl ChangeCause {
-    const ALL: [Self; 26] = [
+    const ALL: [Self; 27] = [
         Self::ConnectionRefused,
         Self::BrokerUnresponsive,
         Self::SessionExpired,
@@ -89,6 +91,7 @@ impl ChangeCause {
         Self::BalancerMove,
         Self::BalancerCanceled,
         Self::BrokerDegraded,
+        Self::LogsCompared,
     ];
 
     /// Decodes a record's `cause`. Returns `None` if it has none, or one of a later release.

@@ -50,7 +50,7 @@ pub(super) async fn log_ends(dialer: Option<Dialer>, mut queries: Vec<(TopicName
     if let Some((topic, LogQuery { broker, index, .. })) = queries.first() {
         tracing::warn!(
             %broker, partitions = queries.len(), first = format!("{topic}-{index}"), error,
-            "controller: cannot get a broker's log ends, so an unclean election cannot compare them; check that the \
+            "controller: cannot get a broker's log ends, so an election cannot compare them; check that the \
              broker is upgraded, and that the controller can connect to its inter-broker listener"
         );
     }

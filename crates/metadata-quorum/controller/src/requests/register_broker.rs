@@ -17,6 +17,7 @@
 //! controller can return immediately.
 
 mod recovered;
+mod unclean_stop;
 
 use std::collections::BTreeSet;
 
@@ -151,6 +152,7 @@ pub fn decide(
                 records.extend(assign_to_absent_dir(view, node, absent, &mut missing));
             }
             remove_incarnation(view, node, &lost_tails, &missing, &mut records);
+            unclean_stop::mark_replicas(view, node, request, &lost_tails, &missing, &mut records);
             recovered::rank_replicas(view, node, request, &missing, &mut records);
             set_cause(&mut records, ChangeCause::BrokerRestarted, Some(node));
             if existing.is_none() || matches!(lost_tails, LostTails::All(_)) {

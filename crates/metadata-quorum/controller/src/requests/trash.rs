@@ -161,6 +161,7 @@ fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec
             isr: Some(ids(&isr)),
             eligible_leader_replicas: cleared(&partition.elr),
             last_known_elr: cleared(&partition.last_known_elr),
+            unconfirmed_replicas: cleared(partition.unconfirmed()),
             restore: Some(PartitionRestore {
                 first_leader_epoch: partition.restore().map_or(0, |it| it.first_leader_epoch),
                 end_offset: partition.restore().map_or(0, |it| it.end_offset),

@@ -139,7 +139,7 @@ pub(super) fn is_requested(event: &Event) -> bool {
 /// return of a leadership to its preferred replica.
 pub(super) fn is_routine(event: &Event) -> bool {
     let is_routine_field = |field: &FieldChange| {
-        ["isr", "elr", "directories", "replicas", "adding", "removing"].contains(&&*field.name)
+        ["isr", "elr", "unconfirmed", "directories", "replicas", "adding", "removing"].contains(&&*field.name)
     };
     event.change.resource.kind == ResourceKind::Partition
         && !is_requested(event)

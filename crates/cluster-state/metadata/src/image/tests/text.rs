@@ -106,6 +106,8 @@ fn partition(args: &LineArgs<'_>) -> PartitionRecord {
         eligible_leader_replicas: args.list("elr"),
         last_known_elr: args.list("last"),
         recovered_logs: None,
+        unconfirmed_replicas: Vec::new(),
+        restarted_log: None,
         unclean_epoch: Default::default(),
         restart_epoch: Default::default(),
         restore: None,

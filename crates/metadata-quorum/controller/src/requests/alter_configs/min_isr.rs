@@ -47,7 +47,10 @@ fn clear_outdated_elrs(view: &ControllerView<'_>, configs: &[MetadataRecord]) ->
     }
     let view = &ControllerView { image: &image, ..*view };
     let with_elr = view.partitions().filter(|(_, _, partition)| {
-        partition.leader.is_some() && !(partition.elr.is_empty() && partition.last_known_elr.is_empty())
+        partition.leader.is_some()
+            && !(partition.elr.is_empty()
+                && partition.last_known_elr.is_empty()
+                && partition.unconfirmed().is_empty())
     });
     let records = with_elr.filter_map(|(topic, index, partition)| {
         let rules = TopicElectionConfig::for_topic(view, topic).for_partition(partition);

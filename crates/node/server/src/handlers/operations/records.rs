@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use data_plane::FaultKind;
 use metadata::Image;
-use model::{Offset, TrashCause};
+use model::{NodeId, Offset, TrashCause};
 use private_rpc::diagnosis::{
     OpenTransaction, RecordFacts, ReplicaFault, RetainedLog, TrashEntry, fault_kind,
 };
@@ -62,7 +62,7 @@ pub(super) fn collect(context: &NodeContext, image: &Image) -> RecordFacts {
     trash.sort_by_key(|entry| std::cmp::Reverse(entry.bytes));
     trash.truncate(ENTRIES_MAX);
     RecordFacts {
-        faults: faults.collect(),
+        faults: faults.chain(unconfirmed(image, context.node).take(ENTRIES_MAX)).collect(),
         retained: trash.iter().filter_map(retained).collect(),
         transactions: transactions.take(ENTRIES_MAX).collect(),
         trash,
@@ -81,6 +81,32 @@ fn degraded_wait(reason: &str) -> ReplicaFault {
         resume_offset: -1,
         isr: Vec::new(),
     }
+}
+
+/// Lists the unconfirmed replicas of offline partitions on `node`, each with the other formerly complete replicas.
+fn unconfirmed(image: &Image, node: NodeId) -> impl Iterator<Item = ReplicaFault> {
+    let waiting = image
+        .partitions_on(node)
+        .filter(move |(_, _, it)| it.leader.is_none() && it.unconfirmed().contains(&node));
+    waiting.map(move |(topic, index, it)| {
+        let was_complete =
+            |id: &NodeId| it.isr.contains(id) || it.elr.contains(id) || it.unconfirmed().contains(id);
+        ReplicaFault {
+            kind: fault_kind::UNCONFIRMED,
+            topic: topic.name.to_string(),
+            partition: index.get(),
+            path: String::new(),
+            error: String::new(),
+            resume_offset: -1,
+            isr: it
+                .replicas
+                .iter()
+                .copied()
+                .filter(|id| *id != node && was_complete(id))
+                .map(NodeId::get)
+                .collect(),
+        }
+    })
 }
 
 fn fault(image: &Image, fault: data_plane::ReplicaFault) -> ReplicaFault {

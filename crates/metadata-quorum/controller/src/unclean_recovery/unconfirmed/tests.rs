@@ -1,0 +1,163 @@
+//! Tests for the elections after unclean stops, with and without ELR.
+
+use std::time::Duration;
+
+use metadata::PartitionRegistration;
+use model::{NodeId, PartitionIndex, TopicName, TopicPartition, Uuid};
+use wire::inventory::{Coverage, Inventory};
+use wire::messages::broker_registration_request::Feature;
+use wire::messages::{BrokerId, BrokerRegistrationRequest, ElectLeadersRequest, text, to_wire_uuid};
+
+use super::REPORT_WAIT;
+use crate::fence::{fence, unfence};
+use crate::requests::{elect_leaders, register_broker};
+use crate::testing::{TestCluster, broker_epoch, cluster, directory, topic_id};
+
+/// Broker 1 has a rolled-back disk.
+const LOGS: &str = "1=5/10 2=5/20 3=5/20";
+
+fn healthy(elr: u8, min_isr: u8) -> TestCluster {
+    cluster(&format!(
+        "feature eligible.leader.replicas.version={elr}\n config broker - min.insync.replicas={min_isr}
+         broker 1\n broker 2\n broker 3\n t-0 replicas=1,2,3 leader=1"
+    ))
+}
+
+fn partition(cluster: &TestCluster) -> &PartitionRegistration {
+    cluster.image.partition(topic_id("t"), PartitionIndex::new(0)).expect("exists")
+}
+
+/// Applies an event like `f1`: broker 1 is `f`enced or `u`nfenced, or registers after a `c`lean stop, a `k`ill or a
+/// `p`ower loss.
+fn apply(cluster: &mut TestCluster, event: &str) {
+    let (kind, node) = event.split_at(1);
+    let (node, mut records) = (node.parse().expect("an ID"), Vec::new());
+    match kind {
+        "f" => fence(&cluster.view(), NodeId::new(node), &mut records),
+        "u" => unfence(&cluster.view(), NodeId::new(node), &mut records),
+        _ => {
+            let log = TopicPartition {
+                topic: TopicName::new("t").expect("a name"),
+                partition: PartitionIndex::new(0),
+            };
+            let inventory =
+                Inventory::new(&[&log], Coverage::Complete).with_ends(&[]).with_unclean_stop(kind != "c");
+            let feature =
+                |name| Feature::default().with_name(text(name)).with_max_supported_version(i16::MAX);
+            let request = BrokerRegistrationRequest::default()
+                .with_broker_id(BrokerId(node))
+                .with_cluster_id(text("cluster"))
+                .with_incarnation_id(to_wire_uuid(Uuid::from_u128(cluster.now.get().into())))
+                .with_log_dirs(vec![to_wire_uuid(directory(node))])
+                .with_previous_broker_epoch(if kind == "p" { -1 } else { broker_epoch(cluster, node).get() })
+                .with_features(vec![
+                    feature("metadata.version"),
+                    feature("eligible.leader.replicas.version"),
+                ]);
+            cluster.now = cluster.now.after(Duration::from_secs(60));
+            records = register_broker::decide(&cluster.view(), &inventory.add_to(request))
+                .expect("registers")
+                .records;
+        }
+    }
+    cluster.replay(&records);
+}
+
+/// Returns the leader after `events`, with `!` if its election was unclean.
+fn run(cluster: &mut TestCluster, events: &str, logs: &str) -> String {
+    for event in events.split_whitespace() {
+        apply(cluster, event);
+        cluster.recover(logs);
+    }
+    let mark = if partition(cluster).unclean_epoch().get() > 0 { "!" } else { "" };
+    partition(cluster).leader.map_or("-".to_owned(), |leader| format!("{leader}{mark}"))
+}
+
+#[track_caller]
+fn check(min_isr: u8, events: &str, logs: &str, expected: &str) {
+    for elr in [0, 1] {
+        assert_eq!(run(&mut healthy(elr, min_isr), events, logs), expected, "ELR version {elr}");
+    }
+}
+
+#[test]
+fn rolled_back_replica_does_not_lead_in_any_order_of_fencings_and_returns() {
+    // Each number is an order of three events per broker.
+    for number in 0..3_usize.pow(9) {
+        let order: Vec<usize> = (0..9).map(|digit| number / 3_usize.pow(digit) % 3).collect();
+        if (0..3).any(|broker| order.iter().filter(|it| **it == broker).count() != 3) {
+            continue;
+        }
+        for (elr, stops) in [(0, b"kkk"), (0, b"pkp"), (1, b"kkk"), (1, b"pkk"), (1, b"kpp"), (1, b"ppp")] {
+            let (mut cluster, mut steps, mut events) = (healthy(elr, 2), [0_usize; 3], Vec::new());
+            for &broker in &order {
+                let kind = ['f', char::from(stops[broker]), 'u'][steps[broker]];
+                steps[broker] += 1;
+                let event = format!("{kind}{}", broker + 1);
+                let leader = run(&mut cluster, &event, LOGS);
+                events.push(event);
+                assert!(steps[0] == 0 || !leader.starts_with('1'), "ELR version {elr}: {events:?}");
+            }
+            assert!(partition(&cluster).leader.is_some(), "ELR version {elr}: {events:?}");
+        }
+    }
+}
+
+#[test]
+fn leader_that_restarts_before_it_is_fenced_waits_for_a_second_log() {
+    check(2, "f3 f2 k1 u1", LOGS, "-");
+    // Records may have been committed without broker 3.
+    check(2, "f3 f2 k1 u1 k3 u3", LOGS, "-");
+    check(2, "f3 f2 k1 u1 k2 u2", LOGS, "2");
+    check(2, "f3 f2 k1 u1 p2 u2", LOGS, "2");
+}
+
+#[test]
+fn replica_stays_unconfirmed_until_it_has_caught_up() {
+    check(2, "f3 f2 k1 u1 c1 u1", LOGS, "-");
+    check(2, "f3 f2 k1 u1 k2 u2 f2", LOGS, "-");
+}
+
+#[test]
+fn failovers_clean_stops_and_a_min_isr_of_one_wait_for_nothing() {
+    check(2, "k1", "", "2");
+    check(2, "f3 f2 f1 u1", "", "1");
+    check(2, "f3 f2 f1 c1 u1", "", "1");
+    check(1, "f3 f2 f1 k1 u1", "", "1");
+}
+
+#[test]
+fn only_valid_reports_displace_a_member() {
+    for logs in ["", "1=/0", "2=5/20", "1=5/10 2=6/5"] {
+        check(2, "f3 f2 k1 u1 p2 u2", logs, "1");
+    }
+}
+
+#[test]
+fn failed_queries_delay_the_election_for_a_limited_time() {
+    let mut cluster = healthy(1, 2);
+    run(&mut cluster, "f3 f2 k1 u1 k2", "");
+    apply(&mut cluster, "u2");
+    cluster.replica_logs.observe_brokers(&cluster.image, cluster.now);
+    assert_eq!(cluster.recover(""), "");
+    cluster.now = cluster.now.after(REPORT_WAIT);
+    cluster.recover("");
+    assert_eq!(partition(&cluster).leader, Some(NodeId::new(1)));
+}
+
+#[test]
+fn unclean_election_ends_the_wait_with_the_best_available_log() {
+    for (elr, logs, expected) in
+        [(0, LOGS, "3!"), (1, LOGS, "3!"), (0, "1=5/9 3=5/8", "1!"), (1, "1=5/9 3=5/8", "1!")]
+    {
+        let mut cluster = healthy(elr, 2);
+        run(&mut cluster, "f3 f2 k1 u1 k3 u3", logs);
+        let request = ElectLeadersRequest::default()
+            .with_election_type(elect_leaders::UNCLEAN)
+            .with_topic_partitions(None);
+        cluster.report_logs(elect_leaders::missing_reports(&cluster.view(), &request), logs);
+        cluster.apply(elect_leaders::decide(&cluster.view(), &request));
+        assert_eq!(run(&mut cluster, "", logs), expected);
+        assert!(partition(&cluster).unconfirmed().is_empty());
+    }
+}
