@@ -259,7 +259,7 @@ fn required_odd_fault(mutant: Mutant) -> Option<OddFault> {
         Mutant::HungBrokerLeads | Mutant::HungControllerLeads => OddFault::DiskStuck,
         Mutant::StaleMetadataDeletes => OddFault::MetadataStale,
         Mutant::RemoteSegmentsBypassTrash | Mutant::ReassignedLogErased => OddFault::Drained,
-        Mutant::RestartedLeaderTrusted => OddFault::VolumeRolledBack,
+        Mutant::RestartedLeaderTrusted | Mutant::RolledBackReplicaLeads => OddFault::VolumeRolledBack,
         Mutant::SharedStorageAssumed => OddFault::RemoteStorageStale,
         Mutant::ArrivalExpiryErased => OddFault::ExpiredOnArrival,
         Mutant::ProtectionsIgnored => OddFault::RetentionLowered,

@@ -209,6 +209,8 @@ mutants! {
     ReassignedLogErased,
     /// A follower erases the records that a restarted leader lacks.
     RestartedLeaderTrusted,
+    /// A replica leads after an unclean stop without a comparison of the logs.
+    RolledBackReplicaLeads,
     /// Records that expire on arrival are deleted without a trash entry.
     ArrivalExpiryErased,
     /// Records from before a stricter setting are deleted without a trash entry once the change is no longer recent.

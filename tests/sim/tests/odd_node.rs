@@ -65,6 +65,15 @@ fn bugs_of_the_safeguards_are_caught() {
     assert_caught(&mutants, &campaign(10));
 }
 
+/// The invariants of replication may notice the loss first.
+#[test]
+#[ignore = "needs an optimized build; run `cargo sim-test`"]
+fn a_rolled_back_replica_that_leads_is_caught() {
+    for result in test_mutants(&[Mutant::RolledBackReplicaLeads], &campaign(10), |_| ()) {
+        assert!(result.detected_by.is_some());
+    }
+}
+
 /// The run must outlast the lowered retention.
 #[test]
 #[ignore = "needs an optimized build; run `cargo sim-test`"]

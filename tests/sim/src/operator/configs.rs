@@ -45,7 +45,8 @@ impl Operator<'_> {
         is_changed
     }
 
-    /// Changes `min.insync.replicas` while replicas are down. A replica that was complete must be able to lead alone.
+    /// Changes `min.insync.replicas` while replicas are down. A replica that was complete must be able to lead alone,
+    /// unless it stopped uncleanly.
     pub(super) async fn change_min_isr(&mut self) -> Result<bool, String> {
         let Some((partition, mut replicas)) = self.choose_partition() else { return Ok(false) };
         if self.rng.u8(..4) == 0 {
@@ -68,7 +69,11 @@ impl Operator<'_> {
         if let Some(node) = complete.filter(|_| self.rng.bool()) {
             self.heal_faults();
             let is_available = self.start_until_available(&[node]).await;
-            if is_available && !self.wait_until(|this| this.has_leader(&partition)).await {
+            let is_unconfirmed =
+                |this: &Self| this.state(&partition).is_some_and(|it| it.unconfirmed().contains(&node));
+            if is_available
+                && !self.wait_until(|this| this.has_leader(&partition) || is_unconfirmed(this)).await
+            {
                 return Err(format!(
                     "{partition} has no leader although its complete replica on node {node} is back"
                 ));

@@ -87,12 +87,12 @@ impl<'a> OddNodeRun<'a> {
                 .await
                 .map_err(|violation| format!("{kind} on node {node}: {violation}"))?;
             Box::pin(self.heal()).await?;
-            // The topics and the group may lack records from now on.
+            Box::pin(self.check_reads()).await?;
+            Box::pin(self.check_offset()).await?;
+            // Its topic with a min ISR of 1 may lack records from now on.
             if kind == OddFault::VolumeRolledBack {
                 return Ok(());
             }
-            Box::pin(self.check_reads()).await?;
-            Box::pin(self.check_offset()).await?;
             was_ahead |= kind == OddFault::ClockAhead;
             if Instant::now() >= end {
                 break;

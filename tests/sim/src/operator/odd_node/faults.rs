@@ -7,7 +7,7 @@ use checker::retention::TRASH_RETENTION;
 use model::NodeId;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::topics::{DAY, INHERITING, TopicOptions};
+use super::topics::{COMPACTED, DAY, INHERITING, TopicOptions};
 use super::{HEARTBEAT_ROUND, OddFault, OddNodeRun};
 use crate::operator::Step;
 use crate::spec::{FILE_RETENTIONS, LOG_RETENTION};
@@ -26,6 +26,9 @@ const KEEPS_ALL: &[FileEdit] = &[(LOG_RETENTION, Some("-1")), (LOG_RETENTION, No
 const COMPACTS: &[FileEdit] =
     &[("log.cleanup.policy", Some("compact")), ("log.cleanup.policy", Some("compact,delete"))];
 const WITHOUT_TRASH: &[FileEdit] = &[(model::TRASH_RETENTION_KEY, Some("0"))];
+
+/// The topic with a min ISR of 1, whose records a rollback may move to the trash.
+const UNPROTECTED: &str = "unprotected";
 
 /// The time for which a disk is stuck, unless its node is killed: above the limits of the checks meanwhile.
 const STUCK_TIME: Duration = Duration::from_secs(75);
@@ -215,6 +218,11 @@ impl OddNodeRun<'_> {
     async fn roll_back_volume(&mut self, node: NodeId) -> Step {
         let cluster = self.operator.cluster.clone();
         let disk = &cluster.machine(node).disk;
+        let (first_added, options) = (self.topics.len(), TopicOptions::with_retention(DAY));
+        self.create_topic(COMPACTED, options.clone()).await?;
+        self.create_topic(UNPROTECTED, TopicOptions { min_insync: Some(1), ..options }).await?;
+        // The cleaner runs every 15 s, so it may compact before or after the snapshot.
+        self.operator.pause(4_000, 18_000).await;
         self.operator.note(format!("takes a snapshot of node {node}"));
         let snapshot = disk.raw().deep_copy();
         self.operator.pause(1_500, 6_000).await;
@@ -222,17 +230,20 @@ impl OddNodeRun<'_> {
         cluster.spec.nodes().for_each(|id| cluster.kill(id));
         cluster.spec.layout.log_dirs.iter().for_each(|dir| disk.restore(&snapshot, Path::new(dir)));
         self.record_lost_disk(node);
-        for topic in &self.topics {
-            topic.history.borrow_mut().policy.record_rollback(self.operator.now());
-        }
-        for partition in self.partitions() {
-            self.operator.monitor.borrow_mut().permit_loss(partition);
-        }
-        // The first node to return is the most likely to lead.
-        self.operator.start(&[node]).await;
+        self.topic(UNPROTECTED).history.borrow_mut().policy.record_rollback(self.operator.now());
+        self.operator.monitor.borrow_mut().permit_loss(partition(&(UNPROTECTED.to_owned(), 0)));
+        // The first node to return is available first, and the last one stays in the ISR longest.
+        let is_first = self.operator.rng.bool();
+        let first: Vec<NodeId> = cluster.spec.nodes().filter(|id| (*id == node) == is_first).collect();
+        self.operator.start(&first).await;
         self.operator.start(&self.operator.all_nodes()).await;
         self.operator.await_healthy().await?;
-        self.await_writes().await
+        self.await_writes().await?;
+        // The reads that follow expect every record.
+        for topic in self.topics.drain(first_added..) {
+            topic.writer.abort();
+        }
+        Ok(())
     }
 
     /// Leaves the node stopped. The checker ignores the copy, so an upload to it does not justify an erasure.

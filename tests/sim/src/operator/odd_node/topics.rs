@@ -20,6 +20,8 @@ pub(super) const TIERED: &str = "tiered";
 const STAMPED: &str = "stamped";
 /// The topic whose records outlast the run. It syncs every write.
 pub(super) const LASTING: &str = "lasting";
+/// The compacted topic. The invariants of replication check it, and the retention checker does not.
+pub(super) const COMPACTED: &str = checker::keyed::TOPIC;
 /// The topics whose retention comes from the nodes' files.
 pub(super) const INHERITING: [&str; 3] = [PLAIN, TIERED, STAMPED];
 pub(super) const DAY: Duration = Duration::from_secs(86_400);
@@ -39,6 +41,8 @@ pub(super) struct TopicOptions {
     pub(super) config: Option<(&'static str, String)>,
     pub(super) is_tiered: bool,
     pub(super) flushes: bool,
+    /// Replaces the `min.insync.replicas` of 2.
+    pub(super) min_insync: Option<i16>,
     pub(super) uses_seconds: bool,
 }
 
@@ -62,12 +66,20 @@ impl OddNodeRun<'_> {
 
     /// Creates a topic, and starts its producer.
     pub(super) async fn create_topic(&mut self, name: &str, options: TopicOptions) -> Step {
-        let TopicOptions { retention, config, is_tiered, flushes, uses_seconds } = options;
+        let TopicOptions { retention, config, is_tiered, flushes, min_insync, uses_seconds } = options;
         let plan = TopicPlan { partitions: 1, tiered: is_tiered, flushes, ..TopicPlan::standard() };
+        let plan = TopicPlan { min_insync: min_insync.unwrap_or(plan.min_insync), ..plan };
         // A leader whose clock is behind must get records too.
         let mut configs =
             vec![("segment.ms", "2500".to_owned()), ("message.timestamp.after.max.ms", i64::MAX.to_string())];
         configs.extend(config);
+        let is_compacted = name == COMPACTED;
+        if is_compacted {
+            configs.extend([
+                ("cleanup.policy", "compact".to_owned()),
+                ("min.cleanable.dirty.ratio", "0.01".to_owned()),
+            ]);
+        }
         Box::pin(self.operator.request_topic(name, &plan, configs)).await?;
         let number = self.topics.len() as u64 + 1;
         let (client, recorder) = self.operator.workload.client(&format!("c{number}"));
@@ -82,7 +94,9 @@ impl OddNodeRun<'_> {
             last_value: number << 32,
             uses_seconds,
         };
-        self.watcher.add(name, history.clone());
+        if !is_compacted {
+            self.watcher.add(name, history.clone());
+        }
         let writer = spawn_local(Box::pin(writer.run()));
         self.topics.push(WatchedTopic { name: name.to_owned(), history, writer });
         Ok(())
