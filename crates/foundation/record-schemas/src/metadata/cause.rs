@@ -63,10 +63,12 @@ pub enum ChangeCause {
     ReplicaDamaged = 27,
     /// The broker stopped reporting its replica as damaged.
     DamageEnded = 28,
+    /// The complete replicas returned from unclean stops, so the controller compared their logs. The election is clean.
+    LogsCompared = 29,
 }
 
 impl ChangeCause {
-    const ALL: [Self; 28] = [
+    const ALL: [Self; 29] = [
         Self::ConnectionRefused,
         Self::BrokerUnresponsive,
         Self::SessionExpired,
@@ -95,6 +97,7 @@ impl ChangeCause {
         Self::BrokerDegraded,
         Self::ReplicaDamaged,
         Self::DamageEnded,
+        Self::LogsCompared,
     ];
 
     /// Decodes a record's `cause`. Returns `None` if it has none, or one of a later release.
