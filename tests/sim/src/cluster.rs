@@ -27,6 +27,8 @@ pub use crate::layout::DATA_DIR;
 use crate::layout::DiskLayout;
 use crate::spec::{CONTROLLER_PORTS, ExtraProperties, SimClusterSpec};
 
+/// Time limit for a repeatedly demoted disk to recover once it is fast: above the broker's 16 minutes.
+const SLOW_RECOVERY_TIMEOUT: Duration = Duration::from_secs(1_020);
 /// The ID of the first cluster of a run.
 pub const CLUSTER_ID: Uuid = Uuid::from_u128(0x6b61_7374_6c65);
 /// The ID of the cluster that mirrors it.
@@ -377,6 +379,16 @@ impl SimCluster {
     pub fn newest_metadata(&self) -> Option<Arc<VersionedImage>> {
         let nodes = self.machines.values().filter_map(Machine::node);
         nodes.map(|node| node.metadata()).max_by_key(|metadata| metadata.end_offset)
+    }
+
+    /// Whether a disk that was slow until `healed` is still degraded for that reason, and within its time limit.
+    pub fn awaits_slow_disk(&self, healed: Instant) -> bool {
+        let Some(metadata) = self.newest_metadata() else { return false };
+        let is_recovering = self.machines.iter().any(|(id, machine)| {
+            machine.disk.counts().slow_operations > 0
+                && metadata.image.broker(*id).is_some_and(|it| it.degraded_reason.contains("is slow"))
+        });
+        is_recovering && healed.elapsed() < SLOW_RECOVERY_TIMEOUT
     }
 
     /// Returns the quorum leader according to the running node with the highest epoch.

@@ -186,12 +186,16 @@ impl<'a> Operator<'a> {
 
     /// Waits until every node is serving and every partition has a leader and a full ISR. Nodes that exit are restarted.
     async fn await_healthy(&mut self) -> Step {
-        let deadline = Instant::now() + CONVERGE_TIMEOUT;
+        let healed = Instant::now();
+        let mut deadline = healed + CONVERGE_TIMEOUT;
         loop {
             let problems = self.cluster.health_problems(|_, _| false).join("; ");
             if problems.is_empty() {
                 self.abandoned.clear();
                 return Ok(());
+            }
+            if self.cluster.awaits_slow_disk(healed) {
+                deadline = Instant::now() + CONVERGE_TIMEOUT;
             }
             if Instant::now() >= deadline {
                 return Err(format!(

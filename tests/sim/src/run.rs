@@ -357,7 +357,8 @@ impl SimRun {
     /// run now must end, but later ones may still be running.
     async fn await_healthy(&self, within: Duration, subject: &str) -> bool {
         let initial = self.cluster.newest_metadata();
-        let deadline = Instant::now() + within;
+        let healed = Instant::now();
+        let mut deadline = healed + within;
         let mut restarted = BTreeSet::new();
         loop {
             self.restart_unregistered(&mut restarted);
@@ -377,6 +378,9 @@ impl SimRun {
             }
             if problems.is_empty() {
                 return true;
+            }
+            if self.cluster.awaits_slow_disk(healed) {
+                deadline = Instant::now() + within;
             }
             if Instant::now() >= deadline {
                 let seconds = within.as_secs();
