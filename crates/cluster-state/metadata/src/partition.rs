@@ -6,7 +6,7 @@
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionIndex, TopicId, Uuid};
 use record_schemas::metadata::{
     BalancerMove, MetadataVersion, MoveKind, PartitionChangeRecord, PartitionRecord, PartitionRestore,
-    RecoveredLogs, RestartedLog,
+    RecoveredLogs, RestartedLog, UnconfirmedLog,
 };
 
 use crate::error::ReplayError;
@@ -108,6 +108,7 @@ pub struct RareFields {
     unclean_epoch: LeaderEpoch,
     recovered_logs: Option<RecoveredLogs>,
     unconfirmed: CompactNodeList,
+    unconfirmed_logs: Vec<UnconfirmedLog>,
     restarted_log: Option<RestartedLog>,
     restore: Option<PartitionRestore>,
     balancer_move: Option<BalancerMove>,
@@ -139,6 +140,11 @@ impl PartitionRegistration {
     /// Returns the replicas that had all committed records, but may lead only after a comparison of the logs.
     pub fn unconfirmed(&self) -> &[NodeId] {
         self.rare.as_ref().map_or(&[], |it| &it.unconfirmed[..])
+    }
+
+    /// Returns the log ends with which unconfirmed replicas have registered.
+    pub fn unconfirmed_logs(&self) -> &[UnconfirmedLog] {
+        self.rare.as_ref().map(|it| it.unconfirmed_logs.as_slice()).unwrap_or_default()
     }
 
     /// Whether a log that ends in `epoch` at `end` has records that a leader lacked when it returned from an unclean stop.
@@ -210,6 +216,7 @@ impl PartitionRegistration {
             unclean_epoch: LeaderEpoch::new(record.unclean_epoch),
             recovered_logs: record.recovered_logs.clone(),
             unconfirmed: nodes(&record.unconfirmed_replicas),
+            unconfirmed_logs: record.unconfirmed_logs.clone(),
             restarted_log: record.restarted_log.clone(),
             restore: record.restore.clone(),
             balancer_move: record.balancer_move.clone(),
@@ -259,10 +266,17 @@ impl PartitionRegistration {
         let logs = record.recovered_logs.as_ref().or(self.recovered_logs()).filter(|_| next.leader.is_none());
         let mut damaged = self.damaged_replicas().to_vec();
         update_nodes(&mut damaged, record.damaged_replicas.as_ref());
+        let unconfirmed = self.unconfirmed_after(record, &next);
+        let mut unconfirmed_logs = self.unconfirmed_logs().to_vec();
+        unconfirmed_logs
+            .retain(|old| record.unconfirmed_logs.iter().all(|new| new.broker_id != old.broker_id));
+        unconfirmed_logs.extend_from_slice(&record.unconfirmed_logs);
+        unconfirmed_logs.retain(|log| unconfirmed.iter().any(|node| node.get() == log.broker_id));
         let rare = RareFields {
             unclean_epoch: if is_unclean { next.leader_epoch } else { self.unclean_epoch() },
             recovered_logs: logs.cloned(),
-            unconfirmed: self.unconfirmed_after(record, &next),
+            unconfirmed,
+            unconfirmed_logs,
             restarted_log: record
                 .restarted_log
                 .as_ref()
@@ -328,6 +342,7 @@ impl PartitionRegistration {
             last_known_elr: elr_ids(&self.last_known_elr),
             recovered_logs: self.recovered_logs().cloned(),
             unconfirmed_replicas: numbers(self.unconfirmed()),
+            unconfirmed_logs: self.unconfirmed_logs().to_vec(),
             restarted_log: self.restarted_log().cloned(),
             unclean_epoch: self.unclean_epoch().get(),
             restart_epoch: self.restart_epoch.get(),

@@ -50,6 +50,7 @@ fn check_metadata(sample: &Sample<'_>) {
         ", unconfirmed_replicas: []",
         ", unconfirmed_replicas: None",
         ", restarted_log: None",
+        ", unconfirmed_logs: []",
         ", origin: None",
         ", restore: None",
         ", balancer_move: None",

@@ -14,7 +14,7 @@ pub(crate) mod damage;
 
 use std::time::Duration;
 
-use metadata::BrokerRegistration;
+use metadata::{BrokerRegistration, Image, PartitionRegistration};
 use model::NodeId;
 use record_schemas::metadata::{ChangeCause, MetadataRecord};
 use wire::broker_health::HealthReport;
@@ -22,6 +22,7 @@ use wire::broker_health::HealthReport;
 use crate::cause::set_cause;
 use crate::fence::{TopicElectionConfig, registration_change};
 use crate::partition_change::PartitionChangeBuilder;
+use crate::replica_logs::{most_advanced, registered_end};
 use crate::view::{ControllerView, is_active};
 
 /// Handles the report in a heartbeat, whose other records are in `records`.
@@ -68,20 +69,20 @@ fn demote(view: &ControllerView<'_>, node: NodeId, is_hung: bool, records: &mut 
             continue;
         }
         let rules = TopicElectionConfig::for_topic(view, topic).for_partition(partition);
-        let elects_from_elr = is_hung
-            && rules.elr_enabled
-            && partition.isr.len() == 1
-            && partition.elr.iter().any(can_take_over);
+        let successor = if is_hung && rules.elr_enabled && partition.isr.len() == 1 {
+            let available: Vec<NodeId> = partition.elr.iter().copied().filter(can_take_over).collect();
+            complete_member(image, partition, &available, rules.min_insync_replicas)
+        } else {
+            None
+        };
+        let elects_from_elr = successor.is_some();
         if !elects_from_elr && !partition.isr.iter().any(can_take_over) {
             continue;
         }
         let leaves_isr =
             elects_from_elr || image.excludes_from_isr(partition, node, rules.min_insync_replicas);
         let mut change = PartitionChangeBuilder::new(partition, rules);
-        if elects_from_elr {
-            // A hung leader cannot report its log, and is itself the one faulty node that the cluster must survive.
-            change.unconfirmed.clear();
-        }
+        change.unconfirmed.retain(|other| Some(*other) != successor);
         if leaves_isr {
             change.isr.retain(|member| *member != node);
         }
@@ -92,6 +93,21 @@ fn demote(view: &ControllerView<'_>, node: NodeId, is_hung: bool, records: &mut 
         );
         records.extend(record.map(MetadataRecord::from));
     }
+}
+
+/// Returns one of the ELR `members` that has all committed records even if a disk was rolled back.
+fn complete_member(
+    image: &Image,
+    partition: &PartitionRegistration,
+    members: &[NodeId],
+    min_isr: usize,
+) -> Option<NodeId> {
+    let confirmed = members.iter().copied().find(|node| !partition.unconfirmed().contains(node));
+    confirmed.or_else(|| {
+        let ends = members.iter().map(|&node| (node, registered_end(image, partition, node)));
+        let logs: Vec<_> = ends.filter(|(_, end)| end.is_some()).collect();
+        most_advanced(&logs, None).filter(|_| logs.len() >= min_isr)
+    })
 }
 
 #[cfg(test)]

@@ -15,8 +15,10 @@
 use std::collections::BTreeSet;
 
 use metadata::{Image, PartitionRegistration, Topic};
-use model::{BrokerEpoch, DirectoryId, NodeId, Offset, TopicId};
-use record_schemas::metadata::{BrokerRegistrationChangeRecord, ChangeCause, MetadataRecord};
+use model::{BrokerEpoch, DirectoryId, NodeId, Offset, PartitionIndex, TopicId};
+use record_schemas::metadata::{
+    BrokerRegistrationChangeRecord, ChangeCause, MetadataRecord, PartitionChangeRecord,
+};
 
 use crate::cause::set_cause;
 use crate::decision::Decision;
@@ -81,6 +83,47 @@ pub fn update_partitions(
         let record = change.build((id, index), acceptable, |node| view.default_dir(node));
         records.extend(record.map(MetadataRecord::from));
     }
+}
+
+/// Leaves only the leader in the ISR that `record` shrinks, if this controller has heard from none of its members.
+/// Returns whether it did. `loss` is that of the removed replica.
+///
+/// They have probably all stopped. Nothing is committed below the min ISR, so the removed replica stays complete, and
+/// any `min.insync.replicas` of them can elect a leader. A leader that does run expands the ISR at the next fetch.
+pub(crate) fn suspend_commits(
+    view: &ControllerView<'_>,
+    record: &mut PartitionChangeRecord,
+    loss: Option<(NodeId, DataLoss)>,
+) -> bool {
+    let is_alive = |id: &i32| {
+        let broker = view.image.broker(NodeId::new(*id));
+        broker.is_some_and(|it| {
+            view.sessions.is_alive(it.id, it.epoch, view.settings.session_timeout, view.now)
+        })
+    };
+    let Some(isr) = record.isr.as_ref().filter(|isr| !isr.iter().any(is_alive)) else { return false };
+    let index = PartitionIndex::new(record.partition_id);
+    let Some(topic) = view.image.topic_by_id(record.topic_id) else { return false };
+    let Some(partition) = topic.partition(index) else { return false };
+    let rules = TopicElectionConfig::for_topic(view, topic).for_partition(partition);
+    if !rules.elr_enabled
+        || !(2..=isr.len()).contains(&rules.min_insync_replicas)
+        || record.replicas.is_some()
+    {
+        return false;
+    }
+    let leader = if record.leader >= 0 { Some(NodeId::new(record.leader)) } else { partition.leader };
+    let Some(leader) = leader.filter(|it| isr.contains(&it.get())) else { return false };
+    let mut change = PartitionChangeBuilder::new(partition, rules);
+    (change.isr, change.loss) = (vec![leader], loss);
+    let built = change.build(
+        (topic.id, index),
+        |node, dir| node == leader && view.can_lead(node, dir),
+        |node| view.default_dir(node),
+    );
+    let Some(built) = built.filter(|it| it.leader == record.leader) else { return false };
+    *record = PartitionChangeRecord { cause: record.cause, cause_broker: record.cause_broker, ..built };
+    true
 }
 
 /// The topic configs that affect leader election.
@@ -282,13 +325,14 @@ pub fn fence_one_expired(view: &ControllerView<'_>) -> Decision<()> {
     let expired = view.image.brokers().find(|broker| {
         !broker.fenced && view.sessions.expires_at(broker.id, broker.epoch, timeout) <= view.now
     });
-    expired.map_or_else(
-        || Decision::without_records(()),
-        |broker| {
-            fence_unresponsive(view, broker.id, broker.epoch)
-                .caused_by(ChangeCause::SessionExpired, Some(broker.id))
-        },
-    )
+    let Some(broker) = expired else { return Decision::without_records(()) };
+    let mut decision = fence_unresponsive(view, broker.id, broker.epoch);
+    for record in &mut decision.records {
+        if let MetadataRecord::PartitionChange(change) = record {
+            suspend_commits(view, change, None);
+        }
+    }
+    decision.caused_by(ChangeCause::SessionExpired, Some(broker.id))
 }
 
 #[cfg(test)]

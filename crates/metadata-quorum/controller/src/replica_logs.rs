@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use metadata::Image;
+use metadata::{Image, PartitionRegistration};
 use model::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, TopicId};
 
 /// A request for the end of one replica's log.
@@ -54,6 +54,21 @@ impl ReplicaLogs {
     pub(crate) fn available_for(&self, broker: NodeId, epoch: BrokerEpoch, now: Millis) -> Duration {
         self.available_since.get(&(broker, epoch)).map_or(Duration::ZERO, |since| now.since(*since))
     }
+}
+
+/// Returns the log end with which the running incarnation of an unconfirmed replica has registered. It may have fetched
+/// since, but nothing has been committed.
+pub(crate) fn registered_end(
+    image: &Image,
+    partition: &PartitionRegistration,
+    node: NodeId,
+) -> Option<ReportedLogEnd> {
+    let log = partition.unconfirmed_logs().iter().find(|it| it.broker_id == node.get())?;
+    let end = ReportedLogEnd {
+        epoch: LeaderEpoch::from_wire(log.leader_epoch),
+        offset: Offset::from_wire(log.end_offset)?,
+    };
+    (image.broker(node)?.incarnation == log.incarnation_id).then_some(end)
 }
 
 /// Returns the replica with the latest leader epoch in its log, and then with the longest log (KIP-966). Of equal

@@ -268,6 +268,7 @@ fn partition_record(
         last_known_elr: list("last"),
         recovered_logs: None,
         unconfirmed_replicas: Vec::new(),
+        unconfirmed_logs: Vec::new(),
         restarted_log: None,
         unclean_epoch: Default::default(),
         restart_epoch: Default::default(),

@@ -31,7 +31,7 @@ use crate::decision::Decision;
 use crate::elect::ElectionType;
 use crate::fence::TopicElectionConfig;
 use crate::partition_change::PartitionChangeBuilder;
-use crate::replica_logs::{LogQuery, ReportedLogEnd, most_advanced};
+use crate::replica_logs::{LogQuery, ReportedLogEnd, most_advanced, registered_end};
 use crate::view::{ControllerView, MIN_INSYNC_REPLICAS};
 use crate::voter_settings::UNCLEAN_LEADER_ELECTION;
 
@@ -157,9 +157,12 @@ impl<'a> UncleanElection<'a> {
     }
 
     /// Returns the queries that have not completed. A sole candidate needs none, unless it must show a restored copy.
+    /// Nor does a clean election if all log ends are known from the registrations.
     pub(crate) fn missing_reports(&self) -> impl Iterator<Item = LogQuery> {
         let reports = &self.view.replica_logs.reports;
-        let needs_reports = self.candidates.len() > 1 || !self.awaited_by_restore().is_empty();
+        let is_decided = self.is_clean && self.knows_all_logs();
+        let needs_reports =
+            (self.candidates.len() > 1 && !is_decided) || !self.awaited_by_restore().is_empty();
         self.candidates.iter().copied().filter(move |it| needs_reports && !reports.contains_key(it))
     }
 
@@ -314,7 +317,8 @@ impl<'a> UncleanElection<'a> {
     }
 
     fn log_end(&self, query: &LogQuery) -> Option<ReportedLogEnd> {
-        *self.view.replica_logs.reports.get(query)?
+        let reported = self.view.replica_logs.reports.get(query).copied().flatten();
+        reported.or_else(|| registered_end(self.view.image, self.partition, query.broker))
     }
 }
 

@@ -299,6 +299,7 @@ fn assign_isr(
     partition.isr = recovered.replicas.iter().take(1).map(|log| log.broker_id).collect();
     (partition.leader, partition.eligible_leader_replicas, partition.last_known_elr) = (-1, None, None);
     (partition.unconfirmed_replicas, partition.restarted_log) = (Vec::new(), None);
+    partition.unconfirmed_logs.clear();
     recovered
 }
 

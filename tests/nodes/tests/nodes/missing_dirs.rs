@@ -230,6 +230,32 @@ fn committed_records_are_set_aside_when_a_snapshot_of_a_running_broker_leads() {
     });
 }
 
+/// The other directory is current, and may have the marker of a clean shutdown.
+#[test]
+fn one_rolled_back_directory_of_two_does_not_lead() {
+    for is_clean in [false, true] {
+        run(async {
+            let mut cluster = start(&[2, 3]).await;
+            let client = cluster.client(1).await;
+            configure(&client, 2, "t", "min.insync.replicas", "2").await;
+            let snapshot = cluster.disk(2).deep_copy();
+            assert_eq!(produce(&cluster.client(2).await, "t", -1, batch(&["b"], None)).await, Ok(1));
+            cluster.kill_for_restart(3);
+            wait_for_isr(&client, "t", "2 [2]").await;
+            if is_clean {
+                cluster.stop(2).await;
+            }
+            cluster.kill_for_restart(2);
+            restore(cluster.disk(2), &snapshot, "/b");
+            boot(&mut cluster, 2, BOTH).await;
+            check_offline(&cluster).await;
+            boot(&mut cluster, 3, BOTH).await;
+            assert_eq!(records(&cluster).await, "@0 a @1 b hw=2");
+            cluster.stop_all().await;
+        });
+    }
+}
+
 #[test]
 fn a_topic_that_allows_unclean_elections_starts_again_empty() {
     for (replicas, mistake) in [(&[2][..], MISTYPED), (&[2], ALL_NEW), (&[2, 3], REMOVED), (&[2, 3], ALL_NEW)]

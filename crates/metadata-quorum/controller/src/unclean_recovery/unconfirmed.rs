@@ -6,7 +6,7 @@
 //! unconfirmed replicas are available, or all if there are fewer.
 //!
 //! Each of their logs is a prefix of a complete one, and fewer than `min.insync.replicas` may have lost records. So the
-//! most advanced log is complete.
+//! most advanced log is complete. The metadata has the log end of each restarted replica, which needs no query.
 
 use std::time::Duration;
 
@@ -35,7 +35,10 @@ impl UncleanElection<'_> {
         if self.is_clean {
             let unconfirmed = self.partition.unconfirmed();
             self.candidates.retain(|it| members.contains(&it.broker) || unconfirmed.contains(&it.broker));
-            self.candidates.sort_by_key(|it| (!members.contains(&it.broker), degraded.contains(&it.broker)));
+            let damaged = self.partition.damaged_replicas();
+            self.candidates.sort_by_key(|it| {
+                (!members.contains(&it.broker), degraded.contains(&it.broker), damaged.contains(&it.broker))
+            });
         }
         self
     }

@@ -68,3 +68,55 @@ fn a_reassigned_log_with_records_that_a_rolled_back_leader_lacks_is_a_stray() {
         });
     }
 }
+
+/// The clone is from the previous run, and has the marker of its clean shutdown.
+#[test]
+fn a_cloned_disk_does_not_lead() {
+    run(async {
+        let mut cluster = Cluster::start_configured(1, 3, "auto.leader.rebalance.enable=false\n").await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[3, 2], &[("min.insync.replicas", "2")]).await;
+        wait_for_isr(&cluster.client(2).await, "t", "3 [2, 3]").await;
+        cluster.stop(2).await;
+        let clone = cluster.disk(2).deep_copy();
+        cluster.boot(2).await;
+        cluster.ready(2).await;
+        let writer = cluster.client(3).await;
+        wait_for_isr(&writer, "t", "3 [2, 3]").await;
+        assert_eq!(produce(&writer, "t", -1, batch(&["a"], None)).await, Ok(0));
+        cluster.kill_for_restart(3);
+        wait_for_isr(&client, "t", "2 [2]").await;
+        cluster.kill_for_restart(2);
+        cluster.replace_disk(2, clone);
+        cluster.boot(2).await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(leader_and_isr(&client, "t").await, "-1 []");
+        cluster.boot(3).await;
+        wait_for_isr(&client, "t", "3 [2, 3]").await;
+        sleep(Duration::from_secs(1)).await;
+        let (node, id) = leader(&client, "t").await;
+        assert_eq!(fetch(&cluster.client(node).await, id, 0, 0).await, "@0 a hw=1");
+    });
+}
+
+#[test]
+fn any_two_of_three_killed_nodes_serve_the_partition() {
+    for returning in [[1, 2], [1, 3], [2, 3]] {
+        run(async {
+            let mut cluster = Cluster::start_with(3, 3).await;
+            let client = cluster.client(1).await;
+            create_on(&client, "t", &[1, 2, 3], &[("min.insync.replicas", "2")]).await;
+            wait_for_isr(&client, "t", "1 [1, 2, 3]").await;
+            assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
+            for id in 1..=3 {
+                cluster.kill_for_restart(id);
+            }
+            for id in returning {
+                cluster.boot(id).await;
+            }
+            sleep(Duration::from_secs(30)).await;
+            let (node, id) = leader(&cluster.client(returning[0]).await, "t").await;
+            assert_eq!(fetch(&cluster.client(node).await, id, 0, 0).await, "@0 a hw=1");
+        });
+    }
+}

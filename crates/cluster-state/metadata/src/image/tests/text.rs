@@ -107,6 +107,7 @@ fn partition(args: &LineArgs<'_>) -> PartitionRecord {
         last_known_elr: args.list("last"),
         recovered_logs: None,
         unconfirmed_replicas: Vec::new(),
+        unconfirmed_logs: Vec::new(),
         restarted_log: None,
         unclean_epoch: Default::default(),
         restart_epoch: Default::default(),

@@ -7,13 +7,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{NodeId, Offset, PartitionIndex, is_planted};
-use record_schemas::metadata::{MetadataRecord, PartitionChangeRecord, RestartedLog};
+use model::{LeaderEpoch, NodeId, PartitionIndex, is_planted};
+use record_schemas::metadata::{MetadataRecord, PartitionChangeRecord, RestartedLog, UnconfirmedLog};
 use wire::inventory;
-use wire::messages::BrokerRegistrationRequest;
+use wire::messages::{BrokerRegistrationRequest, from_wire_uuid};
 
-use crate::fence::LostTails;
-use crate::partition_change::ids;
+use crate::fence::{LostTails, suspend_commits};
+use crate::partition_change::{DataLoss, ids};
 use crate::view::{ControllerView, TopicIdPartition};
 
 /// Adds the marks to `records`, which remove the previous incarnation of `node`. `missing` lists the logs that it lacks.
@@ -32,19 +32,9 @@ pub(super) fn mark_replicas(
     {
         return;
     }
-    let outdated = match lost_tails {
-        LostTails::All(outdated) => outdated,
-        LostTails::Only(_) if inventory::is_unclean_stop(request) => &BTreeSet::new(),
-        LostTails::Only(_) => return,
-    };
-    let mut ends: BTreeMap<TopicIdPartition, Offset> = BTreeMap::new();
-    let reports_ends = inventory::read_ends(request, |name, log| {
-        ends.extend(view.image.topic(name).map(|topic| ((topic.id, log.partition), log.offset)));
-    });
+    let is_unclean = matches!(lost_tails, LostTails::All(_)) || inventory::is_unclean_stop(request);
     // A broker that reports no log ends cannot be compared, and one that was just migrated has no previous run.
-    if reports_ends.is_none() || view.image.broker(node).is_none() {
-        return;
-    }
+    let Some(ends) = view.image.broker(node).and_then(|_| log_ends(view, node, request)) else { return };
     let mut changes = BTreeMap::new();
     for record in &mut *records {
         if let MetadataRecord::PartitionChange(change) = record {
@@ -54,36 +44,64 @@ pub(super) fn mark_replicas(
     let mut added = Vec::new();
     for (topic, index, partition) in view.image.partitions_on(node) {
         let id = (topic.id, index);
-        let was_complete = partition.isr.contains(&node) || partition.elr.contains(&node);
-        if !was_complete || partition.replicas.len() == 1 || missing.contains(&id) || outdated.contains(&id) {
+        let (is_outdated, has_lost_tail) = match lost_tails {
+            LostTails::All(outdated) => (outdated.contains(&id), true),
+            LostTails::Only(damaged) => (false, damaged.contains(&id)),
+        };
+        if partition.replicas.len() == 1 || missing.contains(&id) || is_outdated {
             continue;
         }
-        let min_isr = view.min_insync_replicas(topic.name.as_str()).min(partition.replicas.len());
-        if partition.isr.iter().filter(|it| **it != node).count() >= min_isr {
-            continue;
-        }
-        let is_alone =
-            min_isr == 1 && partition.unconfirmed().is_empty() && partition.elr.iter().all(|it| *it == node);
-        let mark = |change: &mut PartitionChangeRecord| {
-            if is_alone {
+        let no_op =
+            PartitionChangeRecord { partition_id: index.get(), topic_id: topic.id, ..Default::default() };
+        let mut new = no_op.clone();
+        let change = changes.remove(&id).unwrap_or(&mut new);
+        let is_suspended = suspend_commits(view, change, has_lost_tail.then_some((node, DataLoss::Tail)));
+        let mut is_unconfirmed = partition.unconfirmed().contains(&node);
+        if is_unclean && (partition.isr.contains(&node) || partition.elr.contains(&node)) {
+            let min_isr = view.min_insync_replicas(topic.name.as_str()).min(partition.replicas.len());
+            let is_complete =
+                is_suspended || partition.isr.iter().filter(|it| **it != node).count() < min_isr;
+            let is_alone = min_isr == 1
+                && partition.unconfirmed().is_empty()
+                && partition.elr.iter().all(|it| *it == node);
+            if is_complete && is_alone {
                 let leader_epoch = partition.leader_epoch.get();
                 change.restarted_log =
-                    ends.get(&id).map(|end| RestartedLog { leader_epoch, end_offset: end.get() });
-            } else {
+                    ends.get(&id).map(|log| RestartedLog { leader_epoch, end_offset: log.end_offset });
+            } else if is_complete {
                 let nodes = change.unconfirmed_replicas.get_or_insert_with(|| ids(partition.unconfirmed()));
                 nodes.push(node.get());
                 nodes.sort_unstable();
                 nodes.dedup();
+                is_unconfirmed = true;
             }
-        };
-        if let Some(change) = changes.remove(&id) {
-            mark(change);
-        } else {
-            let mut change =
-                PartitionChangeRecord { partition_id: index.get(), topic_id: topic.id, ..Default::default() };
-            mark(&mut change);
-            added.push(MetadataRecord::from(change));
+        }
+        change.unconfirmed_logs.extend(ends.get(&id).filter(|_| is_unconfirmed).cloned());
+        if new != no_op {
+            added.push(MetadataRecord::from(new));
         }
     }
     records.extend(added);
+}
+
+/// Returns the log ends in a registration, if it has them.
+fn log_ends(
+    view: &ControllerView<'_>,
+    node: NodeId,
+    request: &BrokerRegistrationRequest,
+) -> Option<BTreeMap<TopicIdPartition, UnconfirmedLog>> {
+    let (broker_id, incarnation_id) = (node.get(), from_wire_uuid(request.incarnation_id));
+    let mut ends = BTreeMap::new();
+    inventory::read_ends(request, |name, log| {
+        let Some(topic) = view.image.topic(name) else { return };
+        // A rolled-back disk may have the log of a deleted topic with the same name.
+        let is_own = log.topic_id.is_none_or(|id| id == topic.id);
+        let (leader_epoch, end_offset) =
+            if is_own { (log.epoch.map_or(-1, LeaderEpoch::get), log.offset.get()) } else { (-1, 0) };
+        ends.insert(
+            (topic.id, log.partition),
+            UnconfirmedLog { broker_id, incarnation_id, leader_epoch, end_offset },
+        );
+    })?;
+    Some(ends)
 }

@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use metadata::PartitionRegistration;
-use model::{NodeId, PartitionIndex, TopicName, TopicPartition, Uuid};
-use wire::inventory::{Coverage, Inventory};
+use model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, TopicPartition, Uuid};
+use wire::broker_health::HealthReport;
+use wire::inventory::{Coverage, Inventory, ReportedLogEnd};
 use wire::messages::broker_registration_request::Feature;
-use wire::messages::{BrokerId, BrokerRegistrationRequest, ElectLeadersRequest, text, to_wire_uuid};
+use wire::messages::{
+    BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, ElectLeadersRequest, text, to_wire_uuid,
+};
 
 use super::REPORT_WAIT;
-use crate::fence::{fence, unfence};
-use crate::requests::{elect_leaders, register_broker};
+use crate::fence::{fence, fence_one_expired, unfence};
+use crate::requests::{elect_leaders, heartbeat, register_broker};
 use crate::testing::{TestCluster, broker_epoch, cluster, directory, topic_id};
 
 /// Broker 1 has a rolled-back disk.
@@ -28,20 +31,40 @@ fn partition(cluster: &TestCluster) -> &PartitionRegistration {
 }
 
 /// Applies an event like `f1`: broker 1 is `f`enced or `u`nfenced, or registers after a `c`lean stop, a `k`ill or a
-/// `p`ower loss.
+/// `p`ower loss, or is `h`ung. With `k1@10`, its registration has the log end 10.
 fn apply(cluster: &mut TestCluster, event: &str) {
+    let (event, end) = event.split_once('@').unwrap_or((event, ""));
     let (kind, node) = event.split_at(1);
     let (node, mut records) = (node.parse().expect("an ID"), Vec::new());
     match kind {
         "f" => fence(&cluster.view(), NodeId::new(node), &mut records),
         "u" => unfence(&cluster.view(), NodeId::new(node), &mut records),
+        "h" => {
+            let health = HealthReport {
+                degraded_dirs: vec![directory(node)],
+                reason: "hung".to_owned(),
+                wants_demotion: true,
+                is_hung: true,
+            };
+            let request = BrokerHeartbeatRequest::default()
+                .with_broker_id(BrokerId(node))
+                .with_broker_epoch(broker_epoch(cluster, node).get());
+            records = heartbeat::decide(&cluster.view(), &health.add_to(request))
+                .expect("the epoch matches")
+                .records;
+        }
         _ => {
             let log = TopicPartition {
                 topic: TopicName::new("t").expect("a name"),
                 partition: PartitionIndex::new(0),
             };
-            let inventory =
-                Inventory::new(&[&log], Coverage::Complete).with_ends(&[]).with_unclean_stop(kind != "c");
+            let end = end.parse::<i64>().ok().map(|end| {
+                let (epoch, offset) = (Some(LeaderEpoch::new(5)), Offset::new(end));
+                (&log.topic, ReportedLogEnd { partition: log.partition, topic_id: None, epoch, offset })
+            });
+            let inventory = Inventory::new(&[&log], Coverage::Complete)
+                .with_ends(end.as_slice())
+                .with_unclean_stop(kind != "c");
             let feature =
                 |name| Feature::default().with_name(text(name)).with_max_supported_version(i16::MAX);
             let request = BrokerRegistrationRequest::default()
@@ -160,4 +183,44 @@ fn unclean_election_ends_the_wait_with_the_best_available_log() {
         assert_eq!(run(&mut cluster, "", logs), expected);
         assert!(partition(&cluster).unconfirmed().is_empty());
     }
+}
+
+#[test]
+fn any_two_of_three_killed_brokers_elect_the_newer_log() {
+    for (old, new, absent) in [(1, 2, 3), (1, 3, 2), (2, 1, 3), (2, 3, 1), (3, 1, 2), (3, 2, 1)] {
+        let steps = [format!("k{old}@10 u{old}"), format!("k{new}@20 u{new}"), format!("f{absent}")];
+        for order in [[0_usize, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+            let events = order.map(|step| steps[step].as_str()).join(" ");
+            assert_eq!(run(&mut healthy(1, 2), &events, ""), new.to_string(), "{events}");
+        }
+    }
+}
+
+#[test]
+fn expired_session_suspends_commits_only_if_no_other_member_is_alive() {
+    for (is_alive, isr, elr) in [(false, 1, 2), (true, 2, 0)] {
+        let mut cluster = healthy(1, 2);
+        cluster.now = cluster.now.after(cluster.settings.session_timeout);
+        if is_alive {
+            cluster.record_heartbeat(3, 0);
+        }
+        let decision = fence_one_expired(&cluster.view());
+        cluster.apply(decision);
+        assert_eq!((partition(&cluster).isr.len(), partition(&cluster).elr.len()), (isr, elr));
+    }
+}
+
+#[test]
+fn latest_registered_log_ends_decide_without_queries() {
+    check(2, "f3 f2 k1@10 u1 k2@20 u2", "", "2");
+    check(2, "f3 f2 p2@20 p2@5 u2 k1@10 u1", "", "1");
+    check(2, "f3 f2 k2@20 c2@20 u2 k1@10 u1", "", "2");
+    // The second incarnation has reported no log end.
+    check(2, "f3 f2 k2@20 k2 u2 k1@10 u1", "", "1");
+}
+
+#[test]
+fn hung_leader_gives_way_to_an_unconfirmed_replica_only_after_a_comparison() {
+    assert_eq!(run(&mut healthy(1, 2), "f3 k2@10 u2 h1 h1", ""), "1");
+    assert_eq!(run(&mut healthy(1, 2), "k2@10 u2 k3@20 u3 h1 h1", ""), "3");
 }
