@@ -257,9 +257,10 @@ fn required_odd_fault(mutant: Mutant) -> Option<OddFault> {
         Mutant::OwnClockExpires => OddFault::ClockAhead,
         Mutant::SlowestClockWins => OddFault::ClockBehind,
         Mutant::HungBrokerLeads | Mutant::HungControllerLeads => OddFault::DiskStuck,
+        Mutant::SlowDiskLeads => OddFault::WritesSlow,
         Mutant::StaleMetadataDeletes => OddFault::MetadataStale,
         Mutant::RemoteSegmentsBypassTrash | Mutant::ReassignedLogErased => OddFault::Drained,
-        Mutant::RestartedLeaderTrusted => OddFault::VolumeRolledBack,
+        Mutant::RestartedLeaderTrusted | Mutant::RolledBackReplicaLeads => OddFault::VolumeRolledBack,
         Mutant::SharedStorageAssumed => OddFault::RemoteStorageStale,
         Mutant::ArrivalExpiryErased => OddFault::ExpiredOnArrival,
         Mutant::ProtectionsIgnored => OddFault::RetentionLowered,
@@ -293,6 +294,7 @@ fn required_faults(mutant: Mutant) -> Option<Vec<FaultKind>> {
         | Mutant::StaleLeaderChangesVoters
         | Mutant::RejectingVoterInSync
         | Mutant::HealthyVoterBlamed => Some(vec![FaultKind::VoterChanges]),
+        Mutant::DamagedVoterVotes => Some(vec![FaultKind::MetadataDamaged]),
         Mutant::AnnouncedAddressIgnored => Some(vec![FaultKind::VoterMoves]),
         Mutant::ForeignLeaderFollowed => Some(vec![FaultKind::FormattedStandalone]),
         Mutant::OldVoterAccepted | Mutant::RecoveryTrustsLeaders | Mutant::RecoveryReusesEpochs => {
@@ -367,7 +369,7 @@ pub fn minimums(seeds: u64) -> MinimumCoverage {
         faults: if seeds >= 100 {
             FaultKind::ALL
                 .iter()
-                .filter(|kind| **kind != FaultKind::MajorityLost)
+                .filter(|kind| !matches!(kind, FaultKind::MajorityLost | FaultKind::MetadataDamaged))
                 .map(ToString::to_string)
                 .collect()
         } else {

@@ -41,6 +41,8 @@ mutants! {
     VoteNotPersisted,
     /// A voter that lost its disk votes before it has caught up.
     WipedVoterVotes,
+    /// A voter sets its damaged metadata log aside, and votes before it has caught up.
+    DamagedVoterVotes,
     /// A voter with a new directory id is treated as the voter in the voter set.
     ReplacedDiskVotes,
     /// A voter change is acknowledged before it is committed.
@@ -201,6 +203,8 @@ mutants! {
     HungBrokerLeads,
     /// A controller whose disk hangs stays the leader of the metadata quorum.
     HungControllerLeads,
+    /// A broker whose disk is slow stays a leader and an ISR member.
+    SlowDiskLeads,
     /// A broker always treats its metadata as current.
     StaleMetadataDeletes,
     /// Expired remote segments are deleted without a trash entry.
@@ -209,6 +213,8 @@ mutants! {
     ReassignedLogErased,
     /// A follower erases the records that a restarted leader lacks.
     RestartedLeaderTrusted,
+    /// A replica leads after an unclean stop without a comparison of the logs.
+    RolledBackReplicaLeads,
     /// Records that expire on arrival are deleted without a trash entry.
     ArrivalExpiryErased,
     /// Records from before a stricter setting are deleted without a trash entry once the change is no longer recent.

@@ -3,10 +3,10 @@
 //! The layout is compact, so that a million partitions fit in memory: lists are boxed slices, and lists that
 //! are almost always empty take one pointer.
 
-use model::{DirectoryId, LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, Uuid};
+use model::{DirectoryId, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionIndex, TopicId, Uuid};
 use record_schemas::metadata::{
     BalancerMove, MetadataVersion, MoveKind, PartitionChangeRecord, PartitionRecord, PartitionRestore,
-    RecoveredLogs,
+    RecoveredLogs, RestartedLog, UnconfirmedLog,
 };
 
 use crate::error::ReplayError;
@@ -107,8 +107,12 @@ pub struct PartitionRegistration {
 pub struct RareFields {
     unclean_epoch: LeaderEpoch,
     recovered_logs: Option<RecoveredLogs>,
+    unconfirmed: CompactNodeList,
+    unconfirmed_logs: Vec<UnconfirmedLog>,
+    restarted_log: Option<RestartedLog>,
     restore: Option<PartitionRestore>,
     balancer_move: Option<BalancerMove>,
+    damaged: CompactNodeList,
 }
 
 impl RareFields {
@@ -126,6 +130,38 @@ impl PartitionRegistration {
     /// Returns the ends of the replicas' logs, from a quorum recovery until the partition has a leader.
     pub fn recovered_logs(&self) -> Option<&RecoveredLogs> {
         self.rare.as_ref()?.recovered_logs.as_ref()
+    }
+
+    /// Returns the replicas that their brokers have reported as damaged. They may be in the ISR.
+    pub fn damaged_replicas(&self) -> &[NodeId] {
+        self.rare.as_ref().map(|it| &it.damaged[..]).unwrap_or_default()
+    }
+
+    /// Returns the replicas that had all committed records, but may lead only after a comparison of the logs.
+    pub fn unconfirmed(&self) -> &[NodeId] {
+        self.rare.as_ref().map_or(&[], |it| &it.unconfirmed[..])
+    }
+
+    /// Returns the log ends with which unconfirmed replicas have registered.
+    pub fn unconfirmed_logs(&self) -> &[UnconfirmedLog] {
+        self.rare.as_ref().map(|it| it.unconfirmed_logs.as_slice()).unwrap_or_default()
+    }
+
+    /// Whether a log that ends in `epoch` at `end` has records that a leader lacked when it returned from an unclean stop.
+    pub fn is_ahead_of_restarted_leader(&self, epoch: LeaderEpoch, end: Offset) -> bool {
+        self.restarted_log().is_some_and(|it| epoch.get() <= it.leader_epoch && end.get() > it.end_offset)
+    }
+
+    fn restarted_log(&self) -> Option<&RestartedLog> {
+        self.rare.as_ref()?.restarted_log.as_ref()
+    }
+
+    /// Returns the unconfirmed replicas after a change to `next`. Kafka's and earlier controllers do not update them.
+    fn unconfirmed_after(&self, record: &PartitionChangeRecord, next: &Self) -> CompactNodeList {
+        let mut unconfirmed = self.unconfirmed().to_vec();
+        update_nodes(&mut unconfirmed, record.unconfirmed_replicas.as_ref());
+        let is_in_sync = |node: &NodeId| next.leader.is_some() && next.isr.contains(node);
+        unconfirmed.into_iter().filter(|node| next.replicas.contains(node) && !is_in_sync(node)).collect()
     }
 
     /// Returns the last restore from the trash.
@@ -179,8 +215,12 @@ impl PartitionRegistration {
         let rare = RareFields {
             unclean_epoch: LeaderEpoch::new(record.unclean_epoch),
             recovered_logs: record.recovered_logs.clone(),
+            unconfirmed: nodes(&record.unconfirmed_replicas),
+            unconfirmed_logs: record.unconfirmed_logs.clone(),
+            restarted_log: record.restarted_log.clone(),
             restore: record.restore.clone(),
             balancer_move: record.balancer_move.clone(),
+            damaged: nodes(&record.damaged_replicas),
         };
         let partition = Self {
             replicas: nodes(&record.replicas),
@@ -224,11 +264,28 @@ impl PartitionRegistration {
         }
         let is_unclean = record.leader >= 0 && next.leader_recovery_state == LeaderRecoveryState::Recovering;
         let logs = record.recovered_logs.as_ref().or(self.recovered_logs()).filter(|_| next.leader.is_none());
+        let mut damaged = self.damaged_replicas().to_vec();
+        update_nodes(&mut damaged, record.damaged_replicas.as_ref());
+        let unconfirmed = self.unconfirmed_after(record, &next);
+        let mut unconfirmed_logs = self.unconfirmed_logs().to_vec();
+        unconfirmed_logs
+            .retain(|old| record.unconfirmed_logs.iter().all(|new| new.broker_id != old.broker_id));
+        unconfirmed_logs.extend_from_slice(&record.unconfirmed_logs);
+        unconfirmed_logs.retain(|log| unconfirmed.iter().any(|node| node.get() == log.broker_id));
         let rare = RareFields {
             unclean_epoch: if is_unclean { next.leader_epoch } else { self.unclean_epoch() },
             recovered_logs: logs.cloned(),
+            unconfirmed,
+            unconfirmed_logs,
+            restarted_log: record
+                .restarted_log
+                .as_ref()
+                .or(self.restarted_log())
+                .filter(|_| !is_unclean)
+                .cloned(),
             restore: record.restore.as_ref().or(self.restore()).cloned(),
             balancer_move: record.balancer_move.clone().or_else(|| self.move_after(&next)),
+            damaged: damaged.into_iter().filter(|node| next.replicas.contains(node)).collect(),
         };
         next.rare = rare.boxed();
         // A restart removes a broker from the ISR, or leaves the partition without a leader. An adding replica can join
@@ -284,10 +341,14 @@ impl PartitionRegistration {
             eligible_leader_replicas: elr_ids(&self.elr),
             last_known_elr: elr_ids(&self.last_known_elr),
             recovered_logs: self.recovered_logs().cloned(),
+            unconfirmed_replicas: numbers(self.unconfirmed()),
+            unconfirmed_logs: self.unconfirmed_logs().to_vec(),
+            restarted_log: self.restarted_log().cloned(),
             unclean_epoch: self.unclean_epoch().get(),
             restart_epoch: self.restart_epoch.get(),
             restore: self.restore().cloned(),
             balancer_move: self.balancer_move().cloned(),
+            damaged_replicas: numbers(self.damaged_replicas()),
         }
     }
 }
@@ -380,9 +441,27 @@ fn format_nodes(nodes: &[NodeId]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use record_schemas::metadata::{PartitionChangeRecord, PartitionRecord};
+    use model::PartitionIndex;
+    use record_schemas::metadata::{MetadataVersion, PartitionChangeRecord, PartitionRecord};
 
     use super::PartitionRegistration;
+
+    #[test]
+    fn damage_is_in_snapshots_and_ends_when_its_replica_is_removed() {
+        let record = PartitionRecord {
+            replicas: vec![1, 2, 3],
+            damaged_replicas: vec![1, 3],
+            ..PartitionRecord::default()
+        };
+        let change = PartitionChangeRecord { replicas: Some(vec![1, 2]), ..PartitionChangeRecord::default() };
+        let merged = PartitionRegistration::from_record(&record).and_then(|it| it.merge(&change));
+        let stored = merged.expect("valid records").to_record(
+            record.topic_id,
+            PartitionIndex::new(0),
+            MetadataVersion::LATEST,
+        );
+        assert_eq!(stored.damaged_replicas, [1]);
+    }
 
     #[test]
     fn every_election_from_the_elr_sets_the_restart_epoch() {

@@ -10,6 +10,8 @@ include!("generated/diagnosis.rs");
 
 /// The names of [`LogLine::level`], most severe first.
 pub const LOG_LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
+/// The replication factor of a restored topic whose former replicas are unknown, if there are enough brokers.
+pub const RESTORE_REPLICATION_FACTOR: usize = 3;
 
 /// The values of [`MirrorReport::kind`].
 pub mod report_kind {
@@ -57,6 +59,8 @@ pub mod fault_kind {
     pub const UNAGREED_REMOVAL: i8 = 13;
     /// Compaction waits for disk space after a config change.
     pub const COMPACTION_POSTPONED: i8 = 14;
+    /// The partition is offline, and this replica may lead only after a comparison with the others in `isr`.
+    pub const UNCONFIRMED: i8 = 15;
 }
 
 impl MirrorPartitionStatus {

@@ -257,8 +257,8 @@ impl WorkingImage {
     pub(super) fn run_unclean_elections(&mut self) -> Vec<QueuedControllerRequest> {
         let plan = self.recovery.plan(&self.view());
         let (elections, requests) = self.recovery.start(plan, &self.image);
-        let partitions = self.apply_event(elections);
-        if partitions > 0 {
+        let partitions = elections.records.iter().filter(|record| is_unclean_election(record)).count();
+        if self.apply_event(elections) > 0 && partitions > 0 {
             tracing::warn!(
                 partitions,
                 "controller: elected leaders that may lack committed records; `kastle explain` shows the compared logs"
@@ -457,7 +457,9 @@ fn log_rejection(rejection: &Rejection, api: impl std::fmt::Debug) {
 fn is_unclean_election(record: &MetadataRecord) -> bool {
     const RECOVERING: i8 = LeaderRecoveryState::Recovering as i8;
     matches!(record, MetadataRecord::PartitionChange(change)
-        if change.leader >= 0 && (change.leader_recovery_state == RECOVERING || !change.compared_logs.is_empty()))
+        if change.leader >= 0
+            && change.cause != ChangeCause::LogsCompared as i8
+            && (change.leader_recovery_state == RECOVERING || !change.compared_logs.is_empty()))
 }
 
 /// Returns the unfenced brokers of `image`, with their addresses on `listener`.

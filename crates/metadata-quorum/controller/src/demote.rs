@@ -10,7 +10,11 @@
 //!
 //! Each heartbeat repeats the demotion. That covers replicas that could not be spared before, and controller failovers.
 
-use metadata::BrokerRegistration;
+pub(crate) mod damage;
+
+use std::time::Duration;
+
+use metadata::{BrokerRegistration, Image, PartitionRegistration};
 use model::NodeId;
 use record_schemas::metadata::{ChangeCause, MetadataRecord};
 use wire::broker_health::HealthReport;
@@ -18,6 +22,7 @@ use wire::broker_health::HealthReport;
 use crate::cause::set_cause;
 use crate::fence::{TopicElectionConfig, registration_change};
 use crate::partition_change::PartitionChangeBuilder;
+use crate::replica_logs::{most_advanced, registered_end};
 use crate::view::{ControllerView, is_active};
 
 /// Handles the report in a heartbeat, whose other records are in `records`.
@@ -44,6 +49,14 @@ pub(crate) fn handle_report(
     }
 }
 
+/// Returns the upper median of the write latencies of the active brokers other than `node`.
+pub(crate) fn peer_write_latency(view: &ControllerView<'_>, node: NodeId) -> Duration {
+    let peers = view.image.brokers().filter(|peer| peer.id != node && is_active(peer));
+    let mut latencies: Vec<_> = peers.map(|peer| view.sessions.write_latency(peer.id, peer.epoch)).collect();
+    latencies.sort_unstable();
+    latencies.get(latencies.len() / 2).copied().unwrap_or_default()
+}
+
 fn demote(view: &ControllerView<'_>, node: NodeId, is_hung: bool, records: &mut Vec<MetadataRecord>) {
     let image = view.image;
     for (topic, index, partition) in image.partitions_on(node) {
@@ -56,16 +69,20 @@ fn demote(view: &ControllerView<'_>, node: NodeId, is_hung: bool, records: &mut 
             continue;
         }
         let rules = TopicElectionConfig::for_topic(view, topic).for_partition(partition);
-        let elects_from_elr = is_hung
-            && rules.elr_enabled
-            && partition.isr.len() == 1
-            && partition.elr.iter().any(can_take_over);
+        let successor = if is_hung && rules.elr_enabled && partition.isr.len() == 1 {
+            let available: Vec<NodeId> = partition.elr.iter().copied().filter(can_take_over).collect();
+            complete_member(image, partition, &available, rules.min_insync_replicas)
+        } else {
+            None
+        };
+        let elects_from_elr = successor.is_some();
         if !elects_from_elr && !partition.isr.iter().any(can_take_over) {
             continue;
         }
         let leaves_isr =
             elects_from_elr || image.excludes_from_isr(partition, node, rules.min_insync_replicas);
         let mut change = PartitionChangeBuilder::new(partition, rules);
+        change.unconfirmed.retain(|other| Some(*other) != successor);
         if leaves_isr {
             change.isr.retain(|member| *member != node);
         }
@@ -76,6 +93,21 @@ fn demote(view: &ControllerView<'_>, node: NodeId, is_hung: bool, records: &mut 
         );
         records.extend(record.map(MetadataRecord::from));
     }
+}
+
+/// Returns one of the ELR `members` that has all committed records even if a disk was rolled back.
+fn complete_member(
+    image: &Image,
+    partition: &PartitionRegistration,
+    members: &[NodeId],
+    min_isr: usize,
+) -> Option<NodeId> {
+    let confirmed = members.iter().copied().find(|node| !partition.unconfirmed().contains(node));
+    confirmed.or_else(|| {
+        let ends = members.iter().map(|&node| (node, registered_end(image, partition, node)));
+        let logs: Vec<_> = ends.filter(|(_, end)| end.is_some()).collect();
+        most_advanced(&logs, None).filter(|_| logs.len() >= min_isr)
+    })
 }
 
 #[cfg(test)]
@@ -90,25 +122,25 @@ mod tests {
     use crate::topics::new_partition;
 
     /// The replicas of broker 1 are in the first of its two directories.
-    fn three_brokers(partition: &str) -> TestCluster {
+    pub(super) fn three_brokers(partition: &str) -> TestCluster {
         let brokers = "broker 1 dirs=1,9\n broker 2\n broker 3";
         cluster(&format!("{brokers}\n t-0 {partition}\n config topic t min.insync.replicas=2"))
     }
 
-    fn request(node: i32) -> BrokerHeartbeatRequest {
+    pub(super) fn request(node: i32) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(node))
             .with_broker_epoch(epoch(node))
             .with_current_metadata_offset(2 * LOG_END)
     }
 
-    fn send(cluster: &mut TestCluster, request: &BrokerHeartbeatRequest) -> String {
+    pub(super) fn send(cluster: &mut TestCluster, request: &BrokerHeartbeatRequest) -> String {
         let decision = heartbeat::decide(&cluster.view(), request).expect("the epoch matches");
         cluster.apply(decision).0
     }
 
     /// Reports a degraded directory twice, and returns the records of the second heartbeat.
-    fn report(cluster: &mut TestCluster, node: i32, dir: i32, wants_demotion: bool) -> String {
+    pub(super) fn report(cluster: &mut TestCluster, node: i32, dir: i32, wants_demotion: bool) -> String {
         let report = HealthReport {
             degraded_dirs: vec![directory(dir)],
             reason: "hung".to_owned(),

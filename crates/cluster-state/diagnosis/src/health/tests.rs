@@ -108,7 +108,7 @@ fn check_clocks(clocks: [(i64, i64, i64); 3], expected: &str) {
     check(measure, expected);
 }
 
-fn facts(cluster: &mut ClusterObservation) -> &mut NodeFacts {
+pub(super) fn facts(cluster: &mut ClusterObservation) -> &mut NodeFacts {
     cluster.nodes[1].facts.as_mut().expect("the node has facts")
 }
 
@@ -262,6 +262,7 @@ fn each_fault_of_a_replica_is_a_problem_unless_the_release_reports_none() {
         (fault_kind::REMOTE_DIVERGED, "remote-segments-diverged[2]"),
         (fault_kind::TIERING_UNSET, "tiering-config-lost[2]"),
         (fault_kind::DELETION_HELD, "deletions-held[2]"),
+        (fault_kind::UNCONFIRMED, "election-awaits-replicas[2]"),
         (fault_kind::COMPACTION_POSTPONED, "compaction-postponed[2]"),
         (fault_kind::REPORTED_TRASH_EVICTED, "trash-evicted[2]"),
     ] {

@@ -118,11 +118,13 @@ pub(super) fn create_partition(topic: &str, record: &PartitionRecord) -> Update 
         .with("leader", leader(record.leader))
         .with("isr", sorted(&record.isr))
         .with("elr", sorted(record.eligible_leader_replicas.as_deref().unwrap_or_default()))
+        .with("unconfirmed", sorted(&record.unconfirmed_replicas))
         .with("replicas", list(&record.replicas))
         .with("adding", sorted(&record.adding_replicas))
         .with("removing", sorted(&record.removing_replicas))
         .with("recovering", recovering(record.leader_recovery_state))
         .with("directories", list(&record.directories))
+        .with_some("damaged", (!record.damaged_replicas.is_empty()).then(|| sorted(&record.damaged_replicas)))
         .with_some("restored", record.restore.as_ref().map(restored))
 }
 
@@ -132,11 +134,13 @@ pub(super) fn change_partition(topic: &str, record: &PartitionChangeRecord) -> U
         .with_some("leader", (record.leader >= -1).then(|| leader(record.leader)))
         .with_some("isr", record.isr.as_deref().map(sorted))
         .with_some("elr", record.eligible_leader_replicas.as_deref().map(sorted))
+        .with_some("unconfirmed", record.unconfirmed_replicas.as_deref().map(sorted))
         .with_some("replicas", record.replicas.as_ref().map(list))
         .with_some("adding", record.adding_replicas.as_deref().map(sorted))
         .with_some("removing", record.removing_replicas.as_deref().map(sorted))
         .with_some("recovering", (recovery >= 0).then(|| recovering(recovery)))
         .with_some("directories", record.directories.as_ref().map(list))
+        .with_some("damaged", record.damaged_replicas.as_deref().map(sorted))
         .with_some("moving-to", record.balancer_move.as_ref().and_then(move_target))
         .with_some("restored", record.restore.as_ref().map(restored))
 }

@@ -105,7 +105,7 @@ impl Trash {
             recovery_trash,
         )?;
         if is_part {
-            log.truncate_copy_after(entry.end)?;
+            log.truncate_copy_after(entry.end, self.context.now())?;
             log.restore_transactions()?;
         }
         // The coordinators know the outcomes for a deleted topic.
@@ -117,7 +117,12 @@ impl Trash {
                 .outcomes_after((entry, live), end, open)
                 .map_err(LogError::io("read the markers after", &entry.path))?;
             log.end_transactions(
-                |id| markers.get(&id).copied().or_else(|| entry.recorded_outcome(id, end)),
+                |it| {
+                    markers
+                        .get(&it.id)
+                        .copied()
+                        .or_else(|| self.proven_outcome(entry, it.id, it.transaction_start?..end))
+                },
                 epoch,
                 self.context.now(),
             )?;

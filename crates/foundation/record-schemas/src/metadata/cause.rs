@@ -59,10 +59,16 @@ pub enum ChangeCause {
     BalancerCanceled = 25,
     /// The broker reported a hung or slow disk, or metadata that does not advance.
     BrokerDegraded = 26,
+    /// The broker reported its replica as damaged.
+    ReplicaDamaged = 27,
+    /// The broker stopped reporting its replica as damaged.
+    DamageEnded = 28,
+    /// The complete replicas returned from unclean stops, so the controller compared their logs. The election is clean.
+    LogsCompared = 29,
 }
 
 impl ChangeCause {
-    const ALL: [Self; 26] = [
+    const ALL: [Self; 29] = [
         Self::ConnectionRefused,
         Self::BrokerUnresponsive,
         Self::SessionExpired,
@@ -89,6 +95,9 @@ impl ChangeCause {
         Self::BalancerMove,
         Self::BalancerCanceled,
         Self::BrokerDegraded,
+        Self::ReplicaDamaged,
+        Self::DamageEnded,
+        Self::LogsCompared,
     ];
 
     /// Decodes a record's `cause`. Returns `None` if it has none, or one of a later release.

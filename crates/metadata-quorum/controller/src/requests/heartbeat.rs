@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use metadata::BrokerRegistration;
 use model::{BrokerEpoch, DirectoryId, ErrorCode, NodeId, Offset};
 use record_schemas::metadata::{ChangeCause, MetadataRecord};
+use wire::broker_damage::DamageReport;
 use wire::broker_health::{self, HealthReport};
 use wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, from_wire_uuid};
 
@@ -111,6 +112,7 @@ pub fn decide(
     update_cordoned_dirs(view, broker, request, &mut records);
     records.extend(crate::agreed_settings::complete_registration(broker, request));
     demote::handle_report(view, broker, HealthReport::of(request), &mut records);
+    demote::damage::handle_report(view, broker, &DamageReport::of(request), &mut records);
     let session_update = if starts_shutdown {
         let last = i64::try_from(records.len()).expect("the record count fits in an i64") - 1;
         SessionUpdate::ControlledShutdown {
@@ -121,7 +123,8 @@ pub fn decide(
         }
     } else {
         let metadata_offset = Offset::from_wire(request.current_metadata_offset);
-        SessionUpdate::Heartbeat { broker: node, epoch, metadata_offset, time: view.now }
+        let write_latency = broker_health::write_latency(request);
+        SessionUpdate::Heartbeat { broker: node, epoch, metadata_offset, write_latency, time: view.now }
     };
     let response = BrokerHeartbeatResponse::default()
         .with_is_caught_up(caught_up)
@@ -129,6 +132,7 @@ pub fn decide(
         .with_should_shut_down(target == BrokerControlState::ShutdownNow);
     // The response is sent only after all earlier decisions are committed.
     let response = broker_health::with_committed(response, view.next_offset);
+    let response = broker_health::with_peer_write_latency(response, demote::peer_write_latency(view, node));
     Ok(Decision::new(records, response).divisible().with_session_update(session_update))
 }
 

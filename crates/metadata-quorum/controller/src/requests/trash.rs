@@ -13,7 +13,7 @@ use model::{
     ErrorCode, LeaderEpoch, NodeId, PartitionIndex, RETAINING_CONFIGS, TIERED_KEY, TRASH_RETENTION_KEY,
     TopicId, is_planted,
 };
-use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
+use private_rpc::diagnosis::{RESTORE_REPLICATION_FACTOR, RestorePlan, RestoredPartition, TrashQuery};
 use private_rpc::operations::Done;
 use record_schemas::metadata::{
     ConfigRecord, DeletedPartition, DeletedTopic, MetadataRecord, PartitionChangeRecord, PartitionRecord,
@@ -34,8 +34,6 @@ const NOTICE: Duration = Duration::from_secs(3_600);
 const REMOTE_NOTICE: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// The records of one run of [`expire`].
 const EXPIRATIONS_MAX: usize = 1_000;
-/// The replication factor of a new topic whose origin is unknown, if there are enough brokers.
-const REPLICATION_FACTOR: usize = 3;
 
 /// Decides a restore.
 pub fn decide_restore(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Decision<Done>, ApiError> {
@@ -161,6 +159,7 @@ fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec
             isr: Some(ids(&isr)),
             eligible_leader_replicas: cleared(&partition.elr),
             last_known_elr: cleared(&partition.last_known_elr),
+            unconfirmed_replicas: cleared(partition.unconfirmed()),
             restore: Some(PartitionRestore {
                 first_leader_epoch: partition.restore().map_or(0, |it| it.first_leader_epoch),
                 end_offset: partition.restore().map_or(0, |it| it.end_offset),
@@ -305,7 +304,7 @@ fn new_partition(
 ) -> Result<PartitionRecord, ApiError> {
     let is_registered = |node: &NodeId| view.image.broker(*node).is_some();
     let source = restored.map(|it| NodeId::new(it.holders[0])).filter(is_registered);
-    let wanted = former.map_or(REPLICATION_FACTOR, |(replicas, _)| replicas.len()).max(1);
+    let wanted = former.map_or(RESTORE_REPLICATION_FACTOR, |(replicas, _)| replicas.len()).max(1);
     let mut replicas: Vec<NodeId> =
         former.iter().flat_map(|(it, _)| it).map(|it| NodeId::new(*it)).filter(is_registered).collect();
     let others = active.iter().cycle().skip(position % active.len().max(1)).take(active.len());

@@ -7,6 +7,7 @@
 
 mod crashes;
 mod damage;
+mod restores;
 
 use std::path::PathBuf;
 use std::sync::Arc;
