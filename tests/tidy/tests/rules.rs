@@ -30,7 +30,7 @@ const CONFINED_LIBRARIES: &[(&str, &str)] = &[("openraft", "quorum"), ("kafka_pr
 /// Code that must not be committed. `debug_assert` is banned because assertions must also hold in release builds.
 const LEFTOVERS: &[&str] = &["todo!(", "unimplemented!(", "dbg!(", "debug_assert!", "debug_assert_"];
 
-/// The files of `log` and `data-plane` that remove markers, indexes, snapshots or the cleaner's unfinished output.
+/// The files of `log` and `data-plane` that remove markers, manifests, indexes, snapshots or unfinished segments.
 const REMOVE_OTHER_FILES: &[&str] = &[
     "cleaner/writer.rs",
     "dirs/clean_shutdown.rs",
@@ -40,6 +40,8 @@ const REMOVE_OTHER_FILES: &[&str] = &[
     "partition/open.rs",
     "partition/retention.rs",
     "partition/transactions.rs",
+    "prefixes.rs",
+    "repair.rs",
     "storage/moved.rs",
     "transactions.rs",
 ];

@@ -105,6 +105,8 @@ pub struct Repair {
     pub(crate) lost: Vec<Range<Offset>>,
     /// Whether a staged batch contradicts the leader epoch cache.
     pub(crate) changes_epochs: bool,
+    /// Whether the staged segments lack batches below the log start offset.
+    pub(crate) omits_deleted: bool,
     pub(crate) is_done: bool,
     /// Covers the last staged segment.
     pub(crate) check: SummaryCheck,
@@ -161,6 +163,7 @@ impl Repair {
             staged: vec![LogSegment::new(base, 0)],
             lost: Vec::new(),
             changes_epochs: false,
+            omits_deleted: false,
             is_done: false,
             config,
             reader: None,

@@ -88,6 +88,7 @@ impl Log {
             return Err(RepairError::Differs);
         }
         let mut repair = Repair::new(scope, base, view, self.config.clone());
+        repair.omits_deleted = first < self.start_offset;
         repair.sources = self.segments[range.clone()].iter().map(LogSegment::id).collect();
         repair.size_bytes = self.segments[range].iter().map(|it| u64::from(it.size)).sum();
         repair.parts = self.plan_parts(last, base..fetched_end, position).into();
@@ -110,6 +111,10 @@ impl Log {
             return Err(RepairError::Stale);
         }
         self.abandon_swap()?;
+        if repair.omits_deleted {
+            // A restore in place would leave a gap.
+            self.detach_entries()?;
+        }
         let clearance = self.clear_damaged(range.clone(), disposal)?;
         let committed = self.commit_repair(&repair, range.clone());
         // After any other error the manifest may name the staged files, so they must stay.

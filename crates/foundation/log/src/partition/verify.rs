@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use model::Offset;
 
-use crate::damage::Damage;
+use crate::damage::{Damage, DamageCause};
 use crate::error::LogError;
 use crate::integrity::Integrity;
 use crate::manifest::Replacement;
@@ -57,9 +57,8 @@ impl Log {
         let Some(index) = self.index_of(&view) else { return Ok(VerifyOutcome::Stale) };
         let (size, end) = (self.segments[index].size, self.segment_end(index));
         // Appends since the snapshot may have gone to a file that no longer has a name.
-        if let Some(tail) = damage
-            .last_mut()
-            .filter(|it| it.span.end == view.size && it.cause == crate::damage::DamageCause::Missing)
+        if let Some(tail) =
+            damage.last_mut().filter(|it| it.span.end == view.size && it.cause == DamageCause::Missing)
         {
             (tail.span.end, tail.offsets.end) = (size, end);
         }

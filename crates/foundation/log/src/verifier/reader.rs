@@ -10,8 +10,8 @@ use records::batch::{BatchHeader, BatchRef, HEADER_BYTES};
 const WINDOW_BYTES: u32 = 256 << 10;
 /// The unit in which a failed read is repeated.
 const BLOCK_BYTES: u32 = 4 << 10;
-/// Larger than any request. No memory is allocated for a batch length above this.
-const BATCH_BYTES_MAX: usize = 256 << 20;
+/// Memory is allocated for a larger batch only if another header or the end of the file confirms its length.
+const UNCONFIRMED_BYTES_MAX: usize = 16 << 20;
 /// Replaces unreadable bytes, so that their batch fails its CRC even if they were zeros.
 const FILLER: u8 = 0xa5;
 
@@ -33,9 +33,14 @@ impl BlockReader {
 
     /// Returns the header at `position`, if it is well formed.
     pub fn header(&mut self, position: u32) -> Option<BatchHeader> {
-        BatchHeader::parse(self.bytes(position, HEADER_BYTES as u32))
-            .ok()
-            .filter(|it| it.size_bytes <= BATCH_BYTES_MAX)
+        let header = BatchHeader::parse(self.bytes(position, HEADER_BYTES as u32)).ok()?;
+        if header.size_bytes <= UNCONFIRMED_BYTES_MAX {
+            return Some(header);
+        }
+        let end = position.checked_add(header.size_bytes as u32).filter(|it| *it <= self.len)?;
+        let mut next = [0; HEADER_BYTES];
+        let read = self.file.read_at(&mut next, end.into()).unwrap_or(0);
+        (end == self.len || BatchHeader::parse(&next[..read]).is_ok()).then_some(header)
     }
 
     /// Returns the batch at `position`, if it is complete and has a valid CRC.

@@ -12,6 +12,7 @@ use crate::error::LogError;
 use crate::log_end::LogEnd;
 use crate::manifest::LogManifest;
 use crate::partition::Log;
+use crate::partition::listing::ignore_temporary;
 use crate::repair::STAGED_SUFFIX;
 use crate::segment::{LOG_SUFFIX, LogSegment, parse_name};
 use crate::summary::SummaryCheck;
@@ -143,7 +144,7 @@ impl Log {
             return Ok(None);
         }
         // Without the file, the next startup would report it again.
-        super::super::listing::ignore_temporary(self.segment_file(self.segments.len() - 1).map(drop))?;
+        ignore_temporary(self.segment_file(self.segments.len() - 1).map(drop))?;
         Ok(self.lost_tail(0, params))
     }
 

@@ -67,6 +67,8 @@ fn check(operation: impl Fn(&mut Log) -> Result<(), LogError>, start: i64, end: 
         assert!(!log.is_poisoned(), "after {calls} calls: {result:?}");
         if let Err(error) = &result {
             assert!(error.is_exhausted(), "{error}");
+            // The log is unchanged if its manifest could not be written.
+            let start = if log.end_offset().get() == 20 { 0 } else { start };
             assert_eq!(
                 read_all(&mut log, start).len() as i64,
                 log.end_offset().get() - start,

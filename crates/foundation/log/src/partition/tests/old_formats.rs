@@ -251,3 +251,25 @@ fn segment_with_offsets_beyond_the_index_range_is_recovered_read_and_replicated(
         }
     }
 }
+
+#[test]
+fn old_formats_are_verified_and_repaired() {
+    use super::integrity::{Fault, inject, repair, verify};
+
+    for hex in [MIXED, COMPACTED] {
+        let bytes = fixture(hex, 0..i64::MAX);
+        for batch in Batches::new(&bytes) {
+            let offset = batch.expect("complete").header.last_offset().get();
+            let (disk, mut log) = open(&bytes, true);
+            assert_eq!(verify(&mut log), []);
+            inject(&disk, &mut log, offset, Fault::Flip(30, 1));
+            assert!(matches!(verify(&mut log)[..], [(start, end)] if (start..end).contains(&offset)));
+            repair(&mut log, &mut [open(&bytes, true).1], crate::integrity::RepairScope::Ranges)
+                .expect("repaired");
+            assert_eq!(
+                disk::read_file(&disk, &log.segments[0].path(&log.dir), LARGE.into()).expect("exists"),
+                bytes
+            );
+        }
+    }
+}

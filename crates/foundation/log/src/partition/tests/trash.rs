@@ -80,8 +80,14 @@ fn write_log(change: impl FnOnce(&MemDisk)) -> MemDisk {
     let mut log = new_log(&disk, 150);
     (0..6).for_each(|offset| append(&mut log, 1, offset / 2).expect("no fault"));
     log.close().expect("no fault");
+    remove_manifest(&disk);
     change(&disk);
     disk.deep_copy()
+}
+
+/// Makes the log one of an earlier release, whose changes cannot be recognized as damage.
+fn remove_manifest(disk: &MemDisk) {
+    disk.remove_file(&Path::new(DIR).join(crate::integrity::MANIFEST_FILE)).expect("it exists");
 }
 
 fn write_migrated_log(change: impl FnOnce(&MemDisk)) -> MemDisk {

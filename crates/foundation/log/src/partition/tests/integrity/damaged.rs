@@ -122,3 +122,18 @@ fn an_accepted_loss_is_skipped_and_its_file_goes_to_the_trash() {
         (vec![], 8, 8)
     );
 }
+
+#[test]
+fn a_repair_above_the_log_start_leaves_no_gap_for_a_restore_in_place() {
+    let (disk, start) = (MemDisk::new(), Offset::new(4));
+    let (mut log, trash) = trash::log_with_trash(&disk, SEGMENT_BYTES);
+    (0..5).for_each(|_| append(&mut log, 2, 0).expect("no fault"));
+    log.advance_start_offset(start, &Disposal::Trash(Reason::new(TrashCause::RecordsDeleted, "")))
+        .expect("no fault");
+    inject(&disk, &mut log, 2, Fault::Truncated(0));
+    assert_eq!(verify(&mut log), [(4, 10)]);
+    repair(&mut log, &mut [peer()], RepairScope::Ranges).expect("repaired");
+    assert_contains(&mut log, 4, 10);
+    assert!(!trash.has(crate::trash::Entry::precedes_log));
+    assert_eq!(restart(&log, checkpoint(&log)).start_reason(), Some(TrashCause::RecordsDeleted));
+}

@@ -64,6 +64,7 @@ fn entries_of_release_0_4_return_in_place_up_to_a_lost_segment() {
         let (mut log, trash) = open_at(&disk, 0).expect("no fault");
         delete_below(&mut log, &[2, 5]);
         log.close().expect("no fault");
+        super::remove_manifest(&disk);
         rewrite_as_release_0_4(&disk, &trash);
         if let Some(base) = lost {
             let name = file_name(Offset::new(base), ".log");
@@ -85,6 +86,7 @@ fn segments_before_lost_records_do_not_return_in_place() {
         let (mut log, trash) = open_at(&disk, 0).expect("no fault");
         log.advance_start_offset(start, &because(TrashCause::RecordsDeleted)).expect("no fault");
         log.close().expect("no fault");
+        super::remove_manifest(&disk);
         let dir = if base == 4 { PathBuf::from(DIR) } else { last_entry(&trash).path };
         let file = dir.join(file_name(Offset::new(base), ".log"));
         let damaged = match remaining_bytes {
