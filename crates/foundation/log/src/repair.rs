@@ -384,7 +384,8 @@ impl Drop for Repair {
     }
 }
 
-fn empty_batch(base_offset: Offset, leader_epoch: LeaderEpoch, time: Timestamp) -> Vec<u8> {
+/// Returns a batch without records that takes one offset.
+pub(crate) fn empty_batch(base_offset: Offset, leader_epoch: LeaderEpoch, time: Timestamp) -> Vec<u8> {
     let header = BatchHeader {
         base_offset,
         size_bytes: HEADER_BYTES,

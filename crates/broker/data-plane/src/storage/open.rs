@@ -443,7 +443,11 @@ fn open(load_options: &LoadOptions, job: &LoadJob) -> LoadedLog {
             has_lost_records |= !report.is_torn;
             let (path, position) = (report.path.display(), report.position);
             let (bytes, reason) = (report.bytes, report.reason);
-            if bytes == 0 { tracing::warn!(partition = %job.partition, %path, position, reason, "a log may have lost its last records"); } else { tracing::warn!(partition = %job.partition, %path, position, bytes, reason, "truncated a corrupt log"); }
+            if bytes == 0 {
+                tracing::warn!(partition = %job.partition, %path, position, reason, "a log may have lost its last records");
+            } else {
+                tracing::warn!(partition = %job.partition, %path, position, bytes, reason, "truncated a corrupt log");
+            }
         }
         log
     });

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use disk::{read_file, write_atomically};
 use model::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, is_planted};
-use records::batch::{BatchHeader, HEADER_BYTES, write_empty_batch};
 
 use crate::dirs::log_dir::RESTORED_FILE;
 use crate::error::LogError;
 use crate::partition::{AppendError, Log};
 use crate::producers::ActiveProducer;
+use crate::repair::empty_batch;
 use crate::trash::{Entry, LogTrash, Removed};
 
 /// The file holds one decimal number.
@@ -133,23 +133,7 @@ impl Log {
         if last < self.start_offset || self.batch_at(last)?.is_some() {
             return Ok(());
         }
-        let header = BatchHeader {
-            base_offset: last,
-            size_bytes: HEADER_BYTES,
-            leader_epoch: self.epoch_at(last).unwrap_or_default(),
-            magic: 2,
-            crc: 0,
-            attributes: 0,
-            last_offset_delta: 0,
-            base_timestamp: Timestamp::new(-1),
-            max_timestamp: Timestamp::new(-1),
-            producer_id: -1,
-            producer_epoch: -1,
-            base_sequence: -1,
-            count: 0,
-        };
-        let mut batch = Vec::new();
-        write_empty_batch(&header, &mut batch);
+        let batch = empty_batch(last, self.epoch_at(last).unwrap_or_default(), Timestamp::new(-1));
         self.truncate_to(last)?;
         self.append_as_follower(&batch, now).map_err(|error| self.copy_error(error))?;
         self.flush()

@@ -262,7 +262,7 @@ fn old_formats_are_verified_and_repaired() {
             let offset = batch.expect("complete").header.last_offset().get();
             let (disk, mut log) = open(&bytes, true);
             assert_eq!(verify(&mut log), []);
-            inject(&disk, &mut log, offset, Fault::Flip(30, 1));
+            inject(&disk, &mut log, offset, Fault::Flip(28, 1));
             assert!(matches!(verify(&mut log)[..], [(start, end)] if (start..end).contains(&offset)));
             repair(&mut log, &mut [open(&bytes, true).1], crate::integrity::RepairScope::Ranges)
                 .expect("repaired");

@@ -200,6 +200,7 @@ impl Scenario {
 
 /// Asserts that `log` serves only committed records, and the last one of each key if that is stable and below `end`.
 fn check(log: &mut Log, committed: &BTreeMap<Offset, u8>, end: Offset) {
+    assert_eq!(crate::partition::tests::integrity::verify(log), [], "it is no damage");
     let served = read_committed(log);
     assert_eq!(served.iter().find(|it| !committed.contains_key(*it)), None, "it is not committed");
     let readable = log.start_offset()..log.last_stable_offset(log.end_offset()).min(end);
