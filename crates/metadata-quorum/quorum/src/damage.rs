@@ -11,6 +11,7 @@
 //! The node keeps its valid snapshots, its vote and its last committed offset, and replicates the rest again. A voter
 //! must not vote meanwhile (`quorum::repair`).
 
+use std::cell::RefCell;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,16 +25,18 @@ use crate::eligibility::MetadataLogMarker;
 use crate::errors::OpenError;
 use crate::format::log_dir;
 use crate::history::COMMIT_FILE;
-use crate::snapshot::{SnapshotError, read_snapshot};
+use crate::snapshot::{SnapshotError, verify_snapshot};
 use crate::snapshot_id::SnapshotId;
 use crate::store::{
-    Extent, RECOVERY_POINT_FILE, RaftStoreError, VOTE_FILE, is_damage, read_vote, segment_offset,
+    Extent, RECOVERY_POINT_FILE, RaftStoreError, VOTE_FILE, is_damage, segment_offset, verify_vote,
 };
 
 /// The interval at which a running node verifies its files, which are about 100 MiB with the default settings.
 pub(crate) const VERIFY_INTERVAL: Duration = Duration::from_secs(300);
 /// The name of a copy, without its number.
 const COPY_PREFIX: &str = "damaged.";
+/// The number of copies from which a repair from memory keeps no more, so that a failing disk does not fill up.
+const COPIES_MAX: usize = 3;
 
 /// The files that a running node relies on.
 pub(crate) struct ExpectedFiles {
@@ -95,36 +98,56 @@ pub(crate) fn set_aside(disk: &dyn Disk, dir: &Path, cause: &str) -> io::Result<
         unusable.extend(is_unusable.then(|| log.join(&entry.name)));
     }
     MetadataLogMarker::Damaged.set(disk, &log)?;
-    let path = |number: Option<u64>| match number {
-        Some(number) => log.join(format!("{COPY_PREFIX}{number}")),
-        None => log.join(format!("{COPY_PREFIX}tmp")),
-    };
-    let transfer = |from: &Path, to: &Path| {
-        // This file is overwritten in place, so it is linked only if it is unreadable.
-        if from.ends_with(COMMIT_FILE) && copy(disk, from, to).is_ok() {
-            return Ok(());
+    let (backup, unreadable) = link_files(disk, dir)?;
+    for file in &unusable {
+        match file.file_name().filter(|_| unreadable.contains(file)) {
+            Some(name) => disk.rename(file, &log_dir(&backup).join(name))?,
+            None => disk.remove_file(file)?,
         }
-        disk.link(from, to)
-    };
-    let backup = back_up_with(disk, dir, path, transfer)?.unwrap_or_default();
-    unusable.iter().try_for_each(|file| disk.remove_file(file))?;
-    disk.sync_dir(&log)?;
+    }
+    disk.sync_dir(&log_dir(&backup)).and_then(|()| disk.sync_dir(&log))?;
     tracing::warn!(cause, backup = %backup.display(),
         "the metadata log is damaged; its files were set aside, and it is replicated again; check the disk");
     MetadataLogMarker::Damaged.clear(disk, &log)
 }
 
-fn snapshot_damage(disk: &dyn Disk, log: &Path, id: SnapshotId) -> io::Result<Option<String>> {
-    match read_snapshot(disk, &log.join(id.file_name()), id, false) {
+/// Keeps a copy of the log under the metadata log directory `dir`, which stays in use.
+pub(crate) fn keep_copy(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    if damaged_copies(disk, dir)?.len() < COPIES_MAX {
+        link_files(disk, dir)?;
+    }
+    Ok(())
+}
+
+/// Creates the next copy. Returns its path, and the files that could be neither linked nor read.
+fn link_files(disk: &dyn Disk, dir: &Path) -> io::Result<(PathBuf, Vec<PathBuf>)> {
+    let (log, unreadable) = (log_dir(dir), RefCell::new(Vec::new()));
+    let path = |number: Option<u64>| match number {
+        Some(number) => log.join(format!("{COPY_PREFIX}{number}")),
+        None => log.join(format!("{COPY_PREFIX}tmp")),
+    };
+    let transfer = |from: &Path, to: &Path| {
+        let is_overwritten = from.ends_with(COMMIT_FILE) || from.ends_with(RECOVERY_POINT_FILE);
+        let transferred = if is_overwritten { copy(disk, from, to) } else { disk.link(from, to) };
+        if transferred.as_ref().is_err_and(is_damage) {
+            unreadable.borrow_mut().push(from.to_owned());
+            return Ok(());
+        }
+        transferred
+    };
+    let backup = back_up_with(disk, dir, path, transfer)?.unwrap_or_default();
+    Ok((backup, unreadable.into_inner()))
+}
+
+/// Describes the damage of a snapshot in the log directory `log`.
+pub(crate) fn snapshot_damage(disk: &dyn Disk, log: &Path, id: SnapshotId) -> io::Result<Option<String>> {
+    match verify_snapshot(disk, &log.join(id.file_name()), id) {
         Err(SnapshotError::Io { source, .. }) if !is_damage(&source) => Err(source),
         read => Ok(read.err().map(|error| error.to_string())),
     }
 }
 
 fn vote_damage(disk: &dyn Disk, log: &Path) -> Option<String> {
-    match read_vote(disk, log).map_err(RaftStoreError::from) {
-        Ok(Some(_)) => None,
-        Ok(None) => Some(format!("{} is missing", log.join(VOTE_FILE).display())),
-        Err(error) => error.is_damage().then(|| error.to_string()),
-    }
+    let error = RaftStoreError::from(verify_vote(disk, log).err()?);
+    error.is_damage().then(|| error.to_string())
 }

@@ -28,6 +28,7 @@ mod peers;
 mod quorum;
 mod raft;
 pub mod recovery;
+mod rollback_guard;
 mod snapshot;
 mod snapshot_id;
 mod status;

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::contact::LeaderContact;
 use crate::links::{Link, Links};
+use crate::rollback_guard::RollbackGuard;
 use crate::voters::{Endpoint, Voter, Voters};
 
 /// Larger than any response a voter sends.
@@ -48,6 +49,7 @@ pub(crate) struct Peers {
     pub(crate) links: Links,
     /// For each follower: the epoch and the send time of the latest append or heartbeat that it acknowledged.
     acknowledged: Mutex<BTreeMap<NodeId, (LeaderEpoch, Instant)>>,
+    rollback_guard: Mutex<RollbackGuard>,
     state: Mutex<State>,
 }
 
@@ -135,12 +137,17 @@ impl Peers {
             contact,
             links: Links::default(),
             acknowledged: Mutex::default(),
+            rollback_guard: Mutex::new(RollbackGuard::new(timeout, Instant::now())),
             state,
         }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("the lock is not poisoned")
+    }
+
+    pub(crate) fn rollback_guard(&self) -> MutexGuard<'_, RollbackGuard> {
+        self.rollback_guard.lock().expect("the lock is not poisoned")
     }
 
     /// Updates the voters from the log.

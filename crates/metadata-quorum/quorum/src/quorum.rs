@@ -10,6 +10,7 @@ mod describe;
 mod driver;
 mod fast_election;
 mod inspect;
+mod known_voters;
 mod observe;
 mod open;
 mod read;
@@ -127,7 +128,7 @@ impl Quorum {
         !self.shared.eligibility.is_complete()
     }
 
-    /// Describes damage in this controller's files that the other voters cannot repair now.
+    /// Describes damage in this controller's files that is not repaired yet.
     pub fn damage(&self) -> Option<String> {
         self.shared.eligibility.damage()
     }

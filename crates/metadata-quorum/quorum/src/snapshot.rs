@@ -11,6 +11,6 @@ mod schedule;
 pub(crate) use directory::{SnapshotDirectory, SnapshotFile};
 pub(crate) use file::{
     SnapshotContent, SnapshotError, SnapshotHead, SnapshotPosition, read as read_snapshot,
-    write as write_snapshot,
+    verify as verify_snapshot, write as write_snapshot,
 };
 pub(crate) use schedule::SnapshotSchedule;

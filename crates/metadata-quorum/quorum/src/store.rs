@@ -50,7 +50,8 @@ use flush::FlushWaiter;
 pub(crate) use open::{RaftStoreError, RaftStoreOptions, SnapshotAnchor, align_with_snapshot};
 use pending_io::PendingIo;
 pub(crate) use quorum_state::{
-    FILE as VOTE_FILE, advance_epoch, epoch_of as epoch_of_vote, has_vote, read as read_vote, voted_for,
+    FILE as VOTE_FILE, advance_epoch, epoch_of as epoch_of_vote, has_vote, read as read_vote,
+    verify as verify_vote, voted_for,
 };
 pub(crate) use raft_storage::decode_entries;
 pub(crate) use read::LogRead;
@@ -76,6 +77,8 @@ struct Shared {
     directory: DirectoryId,
     state: Mutex<State>,
     pending_io: Mutex<PendingIo>,
+    /// Held while `quorum-state` and the vote in memory may differ.
+    vote_lock: Arc<tokio::sync::Mutex<()>>,
     /// Sync latencies.
     sync_times: Histogram,
     /// Wakes the flusher. One token covers all waiters.
@@ -210,14 +213,54 @@ impl RaftLogStore {
         self.lock().log.extents()
     }
 
+    /// Starts a new segment, so that all current entries can be deleted. Returns the log end.
+    pub(crate) async fn roll(&self) -> io::Result<RaftLogPosition> {
+        self.run_blocking(|state| {
+            state.log.roll()?;
+            Ok((state.log.map.end_offset(), state.last_id()))
+        })
+        .await
+    }
+
+    /// Deletes the segments that neither Raft nor a snapshot needs.
+    pub(crate) async fn delete_purged(&self) -> io::Result<()> {
+        self.run_blocking(|state| {
+            let purged_to = state.purged.and_then(|purged| state.log.map.end_of(purged.index()));
+            state.log.delete_before(state.needed_from.min(purged_to.unwrap_or(Offset::ZERO)))
+        })
+        .await
+    }
+
+    /// Writes `quorum-state` again from memory.
+    pub(crate) async fn rewrite_vote(&self) -> io::Result<()> {
+        let (guard, store) = (self.shared.vote_lock.clone().lock_owned().await, self.clone());
+        self.lock().check_not_poisoned()?;
+        let vote = self.lock().vote;
+        self.run_io(move || {
+            let written = vote.map_or(Ok(()), |vote| store.write_vote(&vote));
+            drop(guard);
+            written
+        })
+        .await
+    }
+
+    fn write_vote(&self, vote: &Vote) -> io::Result<()> {
+        let shared = &self.shared;
+        // The directory of another voter is not known here; Kafka allows it to be zero.
+        let directory = if voted_for(vote) == shared.node { shared.directory } else { DirectoryId::ZERO };
+        quorum_state::write(shared.disk.as_ref(), &shared.dir, vote, directory).map_err(io::Error::other)
+    }
+
     /// Whether there is no vote on disk.
     pub(crate) fn never_voted(&self) -> bool {
         self.lock().vote.is_none()
     }
 
-    /// Offset after entry `index`, when it is in the log.
+    /// Offset after entry `index`, when it is in the log or directly before it.
     pub(crate) fn end_of(&self, index: u64) -> Option<Offset> {
-        self.lock().log.map.end_of(index)
+        let state = self.lock();
+        let map = &state.log.map;
+        map.end_of(index).or_else(|| (index + 1 == map.first_index()).then(|| map.start_offset()))
     }
 
     /// Records a snapshot that covers everything up to `anchor`. The log is still needed from `needed_from`,

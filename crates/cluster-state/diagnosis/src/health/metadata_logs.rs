@@ -20,7 +20,7 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
                 (Check::Disks, "metadata-log-replaced"),
                 &[id],
                 format!("node {id} found its metadata log damaged, and set it aside in {path}"),
-                "the node replicates the log again by itself. Check its disk and kernel log. Once the quorum is healthy, \
+                "the node repairs the log by itself. Check its disk and kernel log. Once the quorum is healthy, \
                  move that directory elsewhere to clear this warning",
             );
         }

@@ -15,6 +15,7 @@ use super::announce::Announcer;
 use super::catch_up::{VoterCatchUp, clear_new_cluster_marker, initialize, logged_voters};
 use super::change::VoterChanger;
 use super::driver::{Command, DiskCheck, QuorumDriver};
+use super::known_voters;
 use super::observe::ControllerFetcher;
 use super::repair::{self, LogVerifier};
 use super::second_recovery::SecondRecoveryCheck;
@@ -59,7 +60,7 @@ async fn start(options: QuorumOptions, machine: Box<dyn StateMachine>) -> Result
     // Like an empty voter, a damaged one reports no log end.
     let without_log = || peers(&options, || Offset::ZERO);
     let (repaired_voters, (directory, store)) = match open_files(&options, &dir) {
-        Ok(files) => (repair::resume(&options, without_log()).await?, files),
+        Ok(files) => (repair::resume(&options, without_log(), &files.1).await?, files),
         Err(OpenError::Damaged { cause, .. }) => {
             let voters = repair::begin(&options, without_log(), &cause).await?;
             (Some(voters), open_files(&options, &dir)?)
@@ -143,6 +144,8 @@ impl OpenedQuorum {
         let snapshot_receiver = SnapshotReceiver::new(directory);
         let election_timeout = options.tuning.election_timeout;
         let stopping = shared.stopped.child_token();
+        let voters_file = known_voters::maintain(options.clone(), raft.clone(), eligibility.clone());
+        let verifier = LogVerifier { options: options.clone(), shared: shared.clone(), raft: raft.clone() };
         let driver = QuorumDriver {
             server: QuorumServer {
                 raft: raft.clone(),
@@ -174,7 +177,7 @@ impl OpenedQuorum {
             }
         })));
         runtime::spawn_local(stopping.clone().run_until_cancelled_owned(fetcher.run()));
-        let verifier = LogVerifier { options, shared: shared.clone() };
+        runtime::spawn_local(stopping.clone().run_until_cancelled_owned(voters_file));
         runtime::spawn_local(stopping.clone().run_until_cancelled_owned(verifier.run()));
         runtime::spawn_local(stopping.run_until_cancelled_owned(keepalive));
         drop(Runtime::spawn(driver.run(received)));

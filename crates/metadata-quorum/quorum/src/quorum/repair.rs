@@ -1,7 +1,8 @@
-//! Repairs a controller's damaged metadata log from the other voters.
+//! Repairs a controller's damaged metadata log from memory, or else from the other voters.
 //!
 //! ```text
-//! running ── damage, and the others are a majority ──> `damaged` marker; the node exits
+//! running ── damage ──> rewrite the vote, take a snapshot, and delete the log before it
+//!                         └─ that fails, and the others are a majority ──> `damaged` marker; the node exits
 //! startup ── damage ──> survey ── the others have the log ──> `repairing` marker; set aside; catch up
 //!                         └─ otherwise: refuse to start
 //! ```
@@ -11,16 +12,18 @@
 //! it does not vote, or is the only voter.
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use model::is_planted;
+use openraft::async_runtime::WatchReceiver;
 use tokio::time::{sleep, timeout};
 
-use super::Shared;
 use super::catch_up::{OtherVoters, SURVEY_INTERVAL};
-use crate::damage::{ExpectedFiles, VERIFY_INTERVAL, damaged_copies, set_aside};
-use crate::eligibility::{MetadataLogMarker, SurveyOutcome, evaluate_survey};
+use super::{Shared, known_voters};
+use crate::damage::{ExpectedFiles, VERIFY_INTERVAL, damaged_copies, keep_copy, set_aside, snapshot_damage};
+use crate::eligibility::{MetadataLogMarker, SurveyOutcome, evaluate_survey, has_history};
 use crate::errors::OpenError;
 use crate::format::{log_dir, read_voters};
 use crate::history::read_commit_checkpoint;
@@ -28,41 +31,67 @@ use crate::options::QuorumOptions;
 use crate::peers::Peers;
 use crate::raft::types::epoch_of;
 use crate::recovery::MetadataLogCopy;
+use crate::store::RaftLogStore;
+use crate::transport::Raft;
 use crate::voters::Voters;
 
 /// The time that a start waits for the other voters, which may be starting too.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The shortest pause between two verifications.
 const VERIFY_PAUSE: Duration = Duration::from_secs(10);
+/// The time that a repair from memory may take. It waits for the commit of the whole log.
+const REWRITE_TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval at which that repair checks Raft's progress.
+const REWRITE_POLL: Duration = Duration::from_millis(500);
 
 /// Sets the damaged log aside once the other voters can replace it. Returns the voters.
 pub(super) async fn begin(options: &QuorumOptions, peers: Peers, cause: &str) -> Result<Voters, OpenError> {
     let voters = find_intact_voters(options, peers, cause).await?;
     let (disk, log) = (options.disk.as_ref(), log_dir(&options.log_dir));
-    // Earlier releases know only the first marker.
-    let markers = [MetadataLogMarker::CatchingUp, MetadataLogMarker::Repairing];
-    let marked = markers.iter().try_for_each(|marker| marker.set(disk, &log));
-    let moved = marked.and_then(|()| set_aside(disk, &options.log_dir, cause));
+    let moved = mark_repairing(options).and_then(|()| set_aside(disk, &options.log_dir, cause));
     moved.map_err(|source| OpenError::Io { path: log, source })?;
     Ok(voters)
 }
 
-/// Returns the voters if an earlier process has begun a repair.
-pub(super) async fn resume(options: &QuorumOptions, peers: Peers) -> Result<Option<Voters>, OpenError> {
-    let log = log_dir(&options.log_dir);
-    let is_repairing = MetadataLogMarker::Repairing.is_set(options.disk.as_ref(), &log);
-    if !is_repairing.map_err(|source| OpenError::Io { path: log, source })? {
+fn mark_repairing(options: &QuorumOptions) -> io::Result<()> {
+    // Earlier releases know only the first marker.
+    let markers = [MetadataLogMarker::CatchingUp, MetadataLogMarker::Repairing];
+    markers.iter().try_for_each(|marker| marker.set(options.disk.as_ref(), &log_dir(&options.log_dir)))
+}
+
+/// Returns the voters if `store` is valid, but lacks entries: an earlier process has begun a repair, or the log was lost
+/// along with the initial voters.
+pub(super) async fn resume(
+    options: &QuorumOptions,
+    peers: Peers,
+    store: &RaftLogStore,
+) -> Result<Option<Voters>, OpenError> {
+    let (disk, log) = (options.disk.as_ref(), log_dir(&options.log_dir));
+    let io = |source| OpenError::Io { path: log.clone(), source };
+    let is_lost = !has_history(store.last())
+        && peers.configured().is_none()
+        && matches!(read_voters(disk, &options.log_dir), Ok(None))
+        && known_voters::read(options).is_some();
+    let cause = if MetadataLogMarker::Repairing.is_set(disk, &log).map_err(io)? {
+        "its repair was interrupted; each subdirectory damaged.N is a source for a recovery too"
+    } else if is_lost {
+        "it is empty, although this controller was a voter"
+    } else {
         return Ok(None);
-    }
-    let cause = "its repair was interrupted, and its former files are in the subdirectory damaged.N, which is a \
-                 source for a recovery too";
-    find_intact_voters(options, peers, cause).await.map(Some)
+    };
+    let voters = find_intact_voters(options, peers, cause).await?;
+    mark_repairing(options).map_err(io)?;
+    Ok(Some(voters))
 }
 
 /// Waits until the other voters are known to have every committed record. Changes no file.
 async fn find_intact_voters(options: &QuorumOptions, peers: Peers, cause: &str) -> Result<Voters, OpenError> {
     let dir = log_dir(&options.log_dir);
-    let known = peers.configured().cloned().unwrap_or_else(|| readable_voters(options));
+    let known = peers
+        .configured()
+        .cloned()
+        .or_else(|| known_voters::read(options))
+        .unwrap_or_else(|| readable_voters(options));
     if is_planted!(DamagedVoterVotes) {
         return Ok(known);
     }
@@ -123,6 +152,7 @@ fn other_addresses(options: &QuorumOptions, voters: &Voters) -> BTreeSet<(String
 pub(super) struct LogVerifier {
     pub(super) options: QuorumOptions,
     pub(super) shared: Arc<Shared>,
+    pub(super) raft: Raft,
 }
 
 impl LogVerifier {
@@ -134,21 +164,26 @@ impl LogVerifier {
             if eligibility.damage().is_none() {
                 let _ = timeout(VERIFY_INTERVAL, self.shared.verification_requested.notified()).await;
             }
-            let mut damage = self.find_damage().await;
-            if damage.is_some() && self.find_damage().await != damage {
-                damage = None;
-            }
+            let damage = self.find_damage().await;
             // Surveys report it from now on, so of two damaged voters at least one sees the other's damage.
             let previous = eligibility.set_damage(damage.clone());
             if let Some(cause) = damage {
+                let rewritten = timeout(REWRITE_TIMEOUT, Box::pin(self.rewrite(previous.is_none()))).await;
+                let Err(error) = rewritten.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) else {
+                    tracing::warn!(node = %self.options.node, cause,
+                        "the metadata log was damaged, and was written again from memory; check the disk");
+                    eligibility.set_damage(None);
+                    sleep(VERIFY_PAUSE).await;
+                    continue;
+                };
                 if self.can_others_repair().await && self.mark_damaged().await {
                     return eligibility.stop(format!(
                         "the metadata log is damaged: {cause}; the next start repairs it from the other voters"
                     ));
                 }
                 if previous.is_none() {
-                    tracing::error!(node = %self.options.node, cause,
-                        "the metadata log is damaged, and cannot be repaired from the other voters now; do not stop this \
+                    tracing::error!(node = %self.options.node, cause, %error,
+                        "the metadata log is damaged, and cannot be repaired now; do not stop this \
                          controller, and see \"A metadata log is damaged\" in docs/operations/controllers.md");
                 }
             }
@@ -156,7 +191,67 @@ impl LogVerifier {
         }
     }
 
+    /// Replaces the damaged files. Each step is one that Raft takes anyway, so the controller keeps voting, and an
+    /// interruption loses nothing.
+    async fn rewrite(&self, is_first_attempt: bool) -> io::Result<()> {
+        if is_first_attempt {
+            let (disk, dir) = (self.options.disk.clone(), self.options.log_dir.clone());
+            self.options.blocking.run(move || keep_copy(disk.as_ref(), &dir)).await?;
+        }
+        // On a full disk this fails without harm, unlike the writes below.
+        self.shared.store.rewrite_vote().await?;
+        if self.find_damage().await.is_none() {
+            return Ok(());
+        }
+        self.replace_log_with_snapshot().await?;
+        self.find_damage().await.map_or(Ok(()), |cause| Err(io::Error::other(cause)))
+    }
+
+    async fn replace_log_with_snapshot(&self) -> io::Result<()> {
+        let (store, directory) = (&self.shared.store, &self.shared.directory);
+        let (end, Some(last)) = store.roll().await? else { return Ok(()) };
+        let is_applied = || self.shared.metrics.borrow_watched().last_applied >= Some(last);
+        while !is_applied() {
+            sleep(REWRITE_POLL).await;
+        }
+        let snapshot = loop {
+            if let Some(newest) = directory.newest().filter(|file| file.id.end_offset >= end) {
+                let (disk, log, id) = (self.options.disk.clone(), log_dir(&self.options.log_dir), newest.id);
+                if self
+                    .options
+                    .blocking
+                    .run(move || snapshot_damage(disk.as_ref(), &log, id))
+                    .await?
+                    .is_none()
+                {
+                    break newest;
+                }
+            }
+            self.raft.trigger().snapshot().await.map_err(|error| io::Error::other(error.to_string()))?;
+            sleep(REWRITE_POLL).await;
+        };
+        let (snapshots, id) = (directory.clone(), snapshot.id);
+        self.options.blocking.run(move || snapshots.delete_before(id)).await;
+        store.record_snapshot(snapshot.anchor, directory.log_needed_from());
+        while store.bounds().0 < end {
+            self.raft
+                .trigger()
+                .purge_log(last.index())
+                .await
+                .map_err(|error| io::Error::other(error.to_string()))?;
+            sleep(REWRITE_POLL).await;
+            store.delete_purged().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns only damage that a second verification confirms, because Raft may truncate or delete a file meanwhile.
     async fn find_damage(&self) -> Option<String> {
+        let cause = self.verify().await?;
+        self.verify().await.filter(|again| *again == cause)
+    }
+
+    async fn verify(&self) -> Option<String> {
         let (disk, dir, shared) =
             (self.options.disk.clone(), log_dir(&self.options.log_dir), self.shared.clone());
         let verify = move || {

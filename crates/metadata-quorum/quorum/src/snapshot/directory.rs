@@ -121,7 +121,8 @@ impl SnapshotDirectory {
         let Some(max_bytes) = self.retention.bytes else { return Ok(RETAINED) };
         let mut bytes = 0;
         for entry in self.disk.list(&self.dir)?.iter().filter(|entry| !entry.is_dir) {
-            bytes += self.disk.file_len(&self.dir.join(&entry.name))?;
+            // The file may have been renamed or deleted meanwhile.
+            bytes += self.disk.file_len(&self.dir.join(&entry.name)).unwrap_or(0);
         }
         Ok(if bytes > max_bytes { 1 } else { RETAINED })
     }
@@ -275,12 +276,23 @@ impl SnapshotDirectory {
             let surplus = snapshots.len().saturating_sub(retained_count);
             snapshots.drain(..surplus).chain(uncommitted).collect::<Vec<_>>()
         };
-        for old in surplus {
+        self.remove_files(&surplus);
+        Ok(file)
+    }
+
+    /// Deletes the snapshots that end before `id`.
+    pub(crate) fn delete_before(&self, id: SnapshotId) {
+        let older: Vec<_> =
+            self.snapshots().extract_if(.., |file| file.id.end_offset < id.end_offset).collect();
+        self.remove_files(&older);
+    }
+
+    fn remove_files(&self, snapshots: &[SnapshotFile]) {
+        for old in snapshots {
             if let Err(error) = self.disk.remove_file(&old.path) {
                 tracing::warn!(%error, path = %old.path.display(), "cannot remove an old snapshot");
             }
         }
-        Ok(file)
     }
 }
 

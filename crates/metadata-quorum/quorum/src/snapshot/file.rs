@@ -139,7 +139,24 @@ pub(crate) fn read(
 ) -> Result<SnapshotContent, SnapshotError> {
     let io = |source| SnapshotError::Io { path: path.to_owned(), source };
     let file = disk.open(path, OpenMode::Read).map_err(io)?;
-    let mut scan = SegmentScan::new(file.as_ref(), Offset::ZERO, None);
+    read_from(file.as_ref(), path, id, with_records)
+}
+
+/// Checks the whole file on the device, bypassing the page cache.
+pub(crate) fn verify(disk: &dyn Disk, path: &Path, id: SnapshotId) -> Result<(), SnapshotError> {
+    let file =
+        disk.open_uncached(path).map_err(|source| SnapshotError::Io { path: path.to_owned(), source })?;
+    read_from(file.as_ref(), path, id, false).map(drop)
+}
+
+fn read_from(
+    file: &dyn DiskFile,
+    path: &Path,
+    id: SnapshotId,
+    with_records: bool,
+) -> Result<SnapshotContent, SnapshotError> {
+    let io = |source| SnapshotError::Io { path: path.to_owned(), source };
+    let mut scan = SegmentScan::new(file, Offset::ZERO, None);
     let mut reader = Reader::new(id);
     loop {
         let at = scan.position();

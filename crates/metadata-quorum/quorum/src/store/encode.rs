@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
-use model::{NodeId, Offset, Timestamp};
+use model::{LeaderEpoch, NodeId, Offset, Timestamp};
 use record_schemas::control::{
     ControlRecord, KRaftVersionFeature, KRaftVersionRecord, LeaderChangeMessage, LeaderChangeVoter,
     VotersRecord,
@@ -31,6 +31,15 @@ const KRAFT_VERSION_MAX: i16 = 1;
 /// The leader ID in an entry that records static voters rather than a leader change.
 const NO_LEADER: i32 = -1;
 
+model::private_tags! {
+    /// The epoch of a leader change. No checksum covers the epoch in the batch header.
+    LEADER_CHANGE_EPOCH: u32 = 10_000 in ["LeaderChangeMessage"];
+}
+
+/// The bytes before that epoch: no granting voters, one tagged field, its tag as a varint, and its size.
+const EPOCH_PREFIX: [u8; 5] =
+    [1, 1, (LEADER_CHANGE_EPOCH & 0x7f) as u8 | 0x80, (LEADER_CHANGE_EPOCH >> 7) as u8, 4];
+
 /// Encodes a locally proposed entry as a batch.
 pub(super) fn encode_entry(
     entry: &Entry,
@@ -41,12 +50,12 @@ pub(super) fn encode_entry(
 ) -> io::Result<Bytes> {
     let stamp = BatchStamp { base_offset, epoch: epoch_of(&entry.id), timestamp: now };
     match &entry.payload {
-        Payload::Blank => Ok(encode_control(&stamp, &[leader_change(Some(node), voters)])),
+        Payload::Blank => Ok(encode_leader_change(&stamp, node, voters)),
         // The batch depends on one that is not in the log: openraft rejects writes while the leader's lease has
         // expired, and accepts later ones of the same epoch. Its `expect_last_log_id` cannot detect this for
         // pipelined batches, because a voter change can take the log id that the rejected batch would have had.
         Payload::Proposed(proposal) if proposal.base_offset.is_some_and(|base| base != base_offset) => {
-            Ok(encode_control(&stamp, &[leader_change(Some(node), voters)]))
+            Ok(encode_leader_change(&stamp, node, voters))
         }
         Payload::Proposed(proposal) => {
             let stamp = BatchStamp { timestamp: proposal.timestamp, ..stamp };
@@ -64,6 +73,27 @@ pub(super) fn encode_entry(
         }
         Payload::Stored => Err(io::Error::other("a stored entry has no batch")),
     }
+}
+
+fn encode_leader_change(stamp: &BatchStamp, leader: NodeId, voters: &[NodeId]) -> Bytes {
+    let (key, value) = control_pair(&leader_change(Some(leader), voters));
+    let fields = value.strip_suffix(&[1_u8, 0]).expect("it has no granting voters and no tagged fields");
+    let epoch = stamp.epoch.get().to_be_bytes();
+    encode_pairs(stamp, &[(key, [fields, EPOCH_PREFIX.as_slice(), epoch.as_slice()].concat())])
+}
+
+/// Whether a control batch is the leader change of an epoch other than `epoch`. Kafka and 0.4 do not record that.
+pub(super) fn has_wrong_epoch(bytes: &[u8], epoch: LeaderEpoch) -> bool {
+    let mut is_wrong = false;
+    let read = batch::read(bytes, |key, value| {
+        if let ControlRecord::LeaderChange(_) = decode_control(key, value)?
+            && let Some((fields, recorded)) = value.split_last_chunk::<4>()
+        {
+            is_wrong |= fields.ends_with(&EPOCH_PREFIX) && i32::from_be_bytes(*recorded) != epoch.get();
+        }
+        Ok(())
+    });
+    read.is_ok() && is_wrong
 }
 
 /// Decodes one batch into an entry.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use disk::descriptors::is_exhausted;
-use disk::{Disk, DiskFile, OpenMode};
+use disk::{Disk, DiskFile, is_full};
 
 use super::batch;
 use super::map::BatchEntry;
@@ -32,7 +32,7 @@ impl Extent {
 
     /// Reads the file by its name, because the open handle outlives a removal.
     pub(crate) fn find_damage(&self, disk: &dyn Disk) -> Option<String> {
-        let read = disk.open(&self.path, OpenMode::Read).and_then(|file| self.read_from(file.as_ref()));
+        let read = disk.open_uncached(&self.path).and_then(|file| self.read_from(file.as_ref()));
         read.err().filter(is_damage).map(|error| self.describe(&error))
     }
 
@@ -65,5 +65,7 @@ impl Extent {
 /// Whether a failed read shows a fault of the file, rather than a limit or a missing permission of the process.
 pub(crate) fn is_damage(error: &io::Error) -> bool {
     use io::ErrorKind::{Interrupted, OutOfMemory, PermissionDenied, TimedOut};
-    !is_exhausted(error) && !matches!(error.kind(), Interrupted | OutOfMemory | PermissionDenied | TimedOut)
+    !is_exhausted(error)
+        && !is_full(error)
+        && !matches!(error.kind(), Interrupted | OutOfMemory | PermissionDenied | TimedOut)
 }

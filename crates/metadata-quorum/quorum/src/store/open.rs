@@ -112,9 +112,20 @@ impl RaftLogStore {
         };
         let (wake, wakes) = tokio::sync::mpsc::channel(1);
         let (state, sync_times) = (Mutex::new(state), Histogram::default());
-        let pending_io = Mutex::default();
-        let shared =
-            Shared { disk, dir, blocking, clock, node, directory, state, pending_io, sync_times, wake };
+        let (pending_io, vote_lock) = (Mutex::default(), Arc::default());
+        let shared = Shared {
+            disk,
+            dir,
+            blocking,
+            clock,
+            node,
+            directory,
+            state,
+            pending_io,
+            vote_lock,
+            sync_times,
+            wake,
+        };
         let store = Self { shared: Arc::new(shared) };
         store.spawn_flusher(wakes);
         Ok(store)

@@ -42,6 +42,18 @@ pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Vote>, QuorumSt
     parse(&bytes).map(Some).map_err(|cause| QuorumStateError::Malformed { path, cause })
 }
 
+/// Checks the file on the device, bypassing the page cache.
+pub(crate) fn verify(disk: &dyn Disk, dir: &Path) -> Result<(), QuorumStateError> {
+    let path = dir.join(FILE);
+    let mut bytes = vec![0; FILE_BYTES_MAX as usize];
+    match disk.open_uncached(&path).and_then(|file| file.read_at(&mut bytes, 0)) {
+        Ok(len) => {
+            parse(&bytes[..len]).map(drop).map_err(|cause| QuorumStateError::Malformed { path, cause })
+        }
+        Err(source) => Err(QuorumStateError::Io { path, source }),
+    }
+}
+
 /// Whether the file exists, whatever it holds.
 pub(crate) fn has_vote(disk: &dyn Disk, dir: &Path) -> std::io::Result<bool> {
     disk.exists(&dir.join(FILE))

@@ -90,20 +90,11 @@ impl RaftLogStorage<Types> for RaftLogStore {
         self.pending_io().vote_epoch = quorum_state::epoch_of(vote);
         self.barrier().await?;
         self.lock().check_not_poisoned()?;
-        let (vote, shared) = (*vote, self.shared.clone());
-        let voted = quorum_state::voted_for(&vote);
-        // The directory of another voter is not known here; Kafka allows it to be zero.
-        let directory = if voted == shared.node { shared.directory } else { Default::default() };
-        // Write without holding the lock, which every task on the quorum's thread needs.
-        let written = self
-            .run_io(move || {
-                if is_planted!(VoteNotPersisted) {
-                    return Ok(());
-                }
-                quorum_state::write(shared.disk.as_ref(), &shared.dir, &vote, directory)
-            })
-            .await
-            .map_err(io::Error::other);
+        let _guard = self.shared.vote_lock.lock().await;
+        let (vote, store) = (*vote, self.clone());
+        // Write without holding the state's lock, which every task on the quorum's thread needs.
+        let write = move || if is_planted!(VoteNotPersisted) { Ok(()) } else { store.write_vote(&vote) };
+        let written = self.run_io(write).await;
         let mut state = self.lock();
         match written {
             Ok(()) => {

@@ -10,8 +10,8 @@
 //! 8a9136aa\n                CRC-32C of the lines above
 //! ```
 //!
-//! The point may lag, so it is advanced after each log sync with a write that is not synced; a torn or
-//! missing file means 0. It must never be ahead, so it is durably lowered before the log is truncated.
+//! The point may lag, so it is advanced after each log sync with a write that is not synced; a torn,
+//! unreadable or missing file means 0. It must never be ahead, so it is durably lowered before the log is truncated.
 //! Observers do not write it, because they can fetch lost data again.
 
 use std::io;
@@ -20,6 +20,8 @@ use std::sync::Arc;
 
 use disk::{Disk, DiskFile, OpenMode};
 use model::Offset;
+
+use super::extent::is_damage;
 
 pub(crate) const FILE: &str = "recovery-point";
 const VERSION: &str = "1";
@@ -37,7 +39,17 @@ impl RecoveryPoint {
     pub(super) fn open(disk: &dyn Disk, dir: &Path) -> io::Result<Self> {
         let file = disk.open(&dir.join(FILE), OpenMode::ReadWrite)?;
         let mut bytes = [0; FILE_BYTES];
-        let count = file.read_at(&mut bytes, 0)?;
+        let count = match file.read_at(&mut bytes, 0) {
+            Err(error) if is_damage(&error) => {
+                tracing::warn!(dir = %dir.display(), %error, "cannot read the recovery point file; replacing it; check the disk");
+                disk.remove_file(&dir.join(FILE))?;
+                return Ok(Self {
+                    file: disk.open(&dir.join(FILE), OpenMode::ReadWrite)?,
+                    offset: Offset::ZERO,
+                });
+            }
+            read => read?,
+        };
         let offset = parse(&bytes[..count]);
         if offset.is_none() && count > 0 {
             tracing::warn!(dir = %dir.display(),

@@ -17,6 +17,7 @@ use disk::{Disk, DiskFile};
 use model::{LeaderEpoch, Offset};
 
 use super::batch;
+use super::encode::has_wrong_epoch;
 use super::extent::{Extent, is_damage};
 use super::map::{BatchEntry, BatchMap};
 use super::recovery_point::RecoveryPoint;
@@ -57,7 +58,7 @@ pub(crate) struct MetadataSegments {
     recovery_point: Option<RecoveryPoint>,
     /// The log end offset when the current sync began, lowered by any truncation since.
     syncing_to: Offset,
-    /// The file and position of the first loaded batch that begins an epoch and is no control batch.
+    /// The file and position of the first loaded batch whose epoch has no leader change.
     misplaced_epoch: Option<(PathBuf, u64)>,
 }
 
@@ -138,7 +139,8 @@ impl MetadataSegments {
         }
     }
 
-    /// Rejects an epoch that begins with records, which reveals a flipped epoch that is still in order.
+    /// Rejects an epoch that begins with records, or with the leader change of another epoch.
+    /// That reveals a flipped epoch that is still in order.
     pub(super) fn check_leader_changes(&self) -> Result<(), SegmentsError> {
         let Some((path, position)) = self.misplaced_epoch.clone() else { return Ok(()) };
         Err(SegmentsError::Damaged {
@@ -208,7 +210,12 @@ impl MetadataSegments {
                 }
                 Err(error) => return Err(io(error)),
             };
-            if !header.is_control && self.map.last().is_some_and(|last| last.epoch != header.epoch) {
+            let is_misplaced = if header.is_control {
+                has_wrong_epoch(scan.bytes_of(&header, position), header.epoch)
+            } else {
+                self.map.last().is_some_and(|last| last.epoch != header.epoch)
+            };
+            if is_misplaced {
                 self.misplaced_epoch.get_or_insert_with(|| (path.clone(), position));
             }
             let position = u32::try_from(position).map_err(|_| io(io::ErrorKind::FileTooLarge.into()))?;
@@ -247,12 +254,10 @@ impl MetadataSegments {
                 header.base_offset, header.epoch, last.epoch
             )));
         }
-        let mut last = self.segments.back().expect("there is always a segment");
-        if last.len > 0 && last.len + bytes.len() as u64 > self.segment_bytes {
-            last.file.sync()?;
-            self.create_segment(self.map.end_offset())?;
-            last = self.segments.back().expect("a segment was just created");
+        if self.segments.back().is_some_and(|last| last.len + bytes.len() as u64 > self.segment_bytes) {
+            self.roll()?;
         }
+        let last = self.segments.back().expect("there is always a segment");
         let position = u32::try_from(last.len).map_err(|_| io::Error::from(io::ErrorKind::FileTooLarge))?;
         last.file.write_at(bytes, last.len)?;
         let file = last.file.clone();
@@ -261,6 +266,16 @@ impl MetadataSegments {
         self.segments.back_mut().expect("written to").len += bytes.len() as u64;
         self.check_invariants();
         Ok(file)
+    }
+
+    /// Starts a new segment, unless the last one is empty.
+    pub(super) fn roll(&mut self) -> io::Result<()> {
+        let last = self.segments.back().expect("there is always a segment");
+        if last.len == 0 {
+            return Ok(());
+        }
+        last.file.sync()?;
+        self.create_segment(self.map.end_offset())
     }
 
     fn create_segment(&mut self, base_offset: Offset) -> io::Result<()> {
@@ -339,15 +354,15 @@ impl MetadataSegments {
 
     /// Deletes the segments that hold nothing at or above `offset`; the last one stays.
     pub(crate) fn delete_before(&mut self, offset: Offset) -> io::Result<()> {
-        let mut deleted = false;
         while self.segments.get(1).is_some_and(|second| second.base_offset <= offset) {
             let first = self.segments.pop_front().expect("there are two");
             // An observer continues after a full disk, so the map must follow before anything can fail.
             self.map.remove_before(self.segments[0].base_offset);
-            self.disk.remove_file(&segment_path(&self.dir, first.base_offset))?;
-            deleted = true;
-        }
-        if deleted {
+            match self.disk.remove_file(&first.path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed?,
+            }
+            // A power loss must not restore only an earlier segment, because the gap would look like damage.
             self.disk.sync_dir(&self.dir)?;
         }
         self.check_invariants();

@@ -6,7 +6,7 @@ use disk::{Disk, MemDisk, OpenMode};
 
 use crate::damage::damaged_copies;
 
-const LOG: &str = "/data/__cluster_metadata-0";
+pub(crate) const LOG: &str = "/data/__cluster_metadata-0";
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum LogFault {
@@ -14,6 +14,7 @@ pub(crate) enum LogFault {
     Flip(u64, u8),
     Zeroed,
     Truncated,
+    Unreadable,
     SegmentsMissing,
     SnapshotsFlipped,
     SnapshotsMissing,
@@ -24,13 +25,14 @@ impl LogFault {
     pub(crate) const PAYLOAD: Self = Self::Flip(65, 1);
     pub(crate) const EPOCH: Self = Self::Flip(15, 64);
     /// The faults that any node finds at startup.
-    pub(crate) const COMMON: [Self; 8] = [
+    pub(crate) const COMMON: [Self; 9] = [
         Self::PAYLOAD,
         Self::EPOCH,
         Self::Flip(7, 1),
         Self::Flip(11, 1),
         Self::Zeroed,
         Self::Truncated,
+        Self::Unreadable,
         Self::SnapshotsFlipped,
         Self::SnapshotsMissing,
     ];
@@ -43,6 +45,7 @@ impl LogFault {
             Self::Flip(position, bits) => disk.flip(segment, position, bits),
             Self::Zeroed => file.write_at(&[0; 128], 0),
             Self::Truncated => file.truncate(30),
+            Self::Unreadable => disk.fail_reads(segment, 0..1),
             Self::SegmentsMissing => segments.iter().try_for_each(|path| disk.remove_file(path)),
             Self::SnapshotsFlipped => snapshots.iter().try_for_each(|path| disk.flip(path, 65, 1)),
             Self::SnapshotsMissing => snapshots.iter().try_for_each(|path| disk.remove_file(path)),

@@ -164,6 +164,11 @@ impl PeerClient {
         request: VoteRequest<Types>,
         pre_vote: bool,
     ) -> Result<VoteResponse<Types>, RpcError> {
+        if !self.peers.rollback_guard().allows(request.last_log_id, Instant::now()) {
+            return Err(RPCError::Unreachable(Unreachable::from_string(
+                "another voter may have a longer log",
+            )));
+        }
         let epoch = LeaderEpoch::new(request.vote.leader_id().term.0);
         let message = wire_messages::VoteRequest {
             route: Some(self.peers.route_to(self.target, Some(&self.voter))),

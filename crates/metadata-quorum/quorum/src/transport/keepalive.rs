@@ -1,6 +1,7 @@
 //! Keeps the control connections between all voters open, so that an election never waits for connection setup.
 //!
-//! The probes also keep the connections from being closed as idle, and measure the round trip.
+//! The probes also keep the connections from being closed as idle, measure the round trip, and report the log ends to
+//! `rollback_guard`.
 
 use std::sync::Arc;
 
@@ -14,11 +15,12 @@ use wire::api::quorum as keys;
 
 use super::Raft;
 use super::client::{record_recovery, survey_request};
+use super::convert::from_optional;
 use crate::peers::Peers;
 use crate::raft::types::voters_of;
 use crate::voters::Voter;
 
-/// Probes each other voter once per election timeout while this node is a voter. Runs until it is canceled.
+/// Probes each other voter at least once per election timeout while this node is a voter. Runs until it is canceled.
 pub(crate) async fn keep_connected(raft: Raft, peers: Arc<Peers>) {
     loop {
         let mut voters = voters_of(raft.metrics().borrow_watched().membership_config.membership());
@@ -27,24 +29,36 @@ pub(crate) async fn keep_connected(raft: Raft, peers: Arc<Peers>) {
         }
         voters.0.remove(&peers.node);
         peers.links.prune(|node| voters.0.contains_key(&node));
-        let probes = join_all(voters.0.iter().map(|(node, voter)| probe(&peers, *node, voter)));
-        tokio::join!(biased; probes, tokio::time::sleep(peers.timeout));
+        peers.rollback_guard().set_voters(voters.0.keys().copied());
+        let began = Instant::now();
+        join_all(voters.0.iter().map(|(node, voter)| probe(&peers, *node, voter))).await;
+        let interval = peers.rollback_guard().probe_interval(began);
+        tokio::time::sleep_until(began + interval).await;
     }
 }
 
 async fn probe(peers: &Peers, node: NodeId, voter: &Voter) {
-    let Some(endpoint) = peers.endpoint(node, Some(voter)) else { return };
-    let link = peers.link(node, &endpoint);
-    if link.dialer.connection().await.is_err() {
-        return;
-    }
-    let sent = Instant::now();
-    if let Ok(response) = link.request(keys::VOTE, &survey_request(peers, node, voter).encode_to_vec()).await
-    {
-        link.record_round_trip(sent.elapsed());
-        // A voter of a replaced quorum learns of the recovery here, before its first election.
-        if let Ok(VoteResponse { refusal: Some(rejection), .. }) = VoteResponse::decode(response) {
+    match request(peers, node, voter).await {
+        Some(VoteResponse { refusal: Some(rejection), .. }) => {
+            // A voter of a replaced quorum learns of the recovery here, before its first election.
             record_recovery(peers, &rejection);
+            peers.rollback_guard().record_failure(node);
         }
+        // A voter that is catching up does not campaign.
+        Some(response) if !response.catching_up => {
+            let last = from_optional(response.last_log_id).ok().flatten();
+            peers.rollback_guard().record_response(node, last, Instant::now());
+        }
+        _ => peers.rollback_guard().record_failure(node),
     }
+}
+
+async fn request(peers: &Peers, node: NodeId, voter: &Voter) -> Option<VoteResponse> {
+    let link = peers.link(node, &peers.endpoint(node, Some(voter))?);
+    link.dialer.connection().await.ok()?;
+    let sent = Instant::now();
+    let response =
+        link.request(keys::VOTE, &survey_request(peers, node, voter).encode_to_vec()).await.ok()?;
+    link.record_round_trip(sent.elapsed());
+    VoteResponse::decode(response).ok()
 }

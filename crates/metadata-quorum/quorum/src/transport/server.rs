@@ -19,6 +19,7 @@ use openraft::raft::{
 };
 use private_rpc::quorum as messages;
 use prost::Message;
+use tokio::time::Instant;
 use wire::api::quorum as keys;
 
 use super::convert::{ConvertError, check_epochs, from_optional, from_vote, to_log_id, to_vote};
@@ -135,7 +136,8 @@ impl QuorumServer {
         let voters = if is_survey { self.voter_sets().await? } else { Vec::new() };
         let request = VoteRequest::new(from_vote(message.vote)?, from_optional(message.last_log_id)?);
         let epoch = epoch_of_vote(&request.vote);
-        let may_vote = self.eligibility.may_vote(epoch, request.last_log_id);
+        let may_vote = self.eligibility.may_vote(epoch, request.last_log_id)
+            && (is_survey || self.peers.rollback_guard().allows(request.last_log_id, Instant::now()));
         // A pre-vote has no side effects, and its response reports this voter's state.
         let is_pre_vote = message.pre_vote || !may_vote;
         let result = if is_pre_vote {

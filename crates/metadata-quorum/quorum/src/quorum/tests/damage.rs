@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use disk::Crash;
+use disk::{Crash, Disk};
 use model::Offset;
 use net::pipe::PipeNetwork;
 use tokio::time::{sleep, timeout};
@@ -11,9 +11,9 @@ use tokio::time::{sleep, timeout};
 use super::lost_disks;
 use crate::damage::VERIFY_INTERVAL;
 use crate::options::QuorumTuning;
-use crate::quorum::{MetadataReadParams, Quorum};
+use crate::quorum::{MetadataReadParams, Quorum, ReadOutcome};
 use crate::recovery::MetadataLogCopy;
-use crate::testbed::faults::{LogFault, copies};
+use crate::testbed::faults::{LOG, LogFault, copies};
 use crate::testbed::{TestQuorum, TestQuorumNode, copy_of, record, run, small, until_ready};
 
 /// Starts three voters that have each replicated `count` records one by one, so that all have the same files.
@@ -124,30 +124,62 @@ fn damaged_majority_refuses_to_start() {
 }
 
 #[test]
-fn only_voter_reports_damage_keeps_running_and_refuses_to_start() {
+fn only_voter_repairs_its_log_from_memory_and_otherwise_refuses_to_start() {
     run(async {
         let mut node = TestQuorumNode::new(1, "1@n1:9093", &PipeNetwork::new());
         node.bootstrap.clear();
         let running = node.start().await;
         let epoch = until_ready(&running.quorum).await;
+        running.quorum.append(epoch, None, vec![record(0)]).await.expect("it leads");
         LogFault::PAYLOAD.apply(&node.disk);
-        sleep(VERIFY_INTERVAL + Duration::from_secs(1)).await;
-        assert!(running.quorum.damage().is_some());
-        running.quorum.append(epoch, None, vec![record(0)]).await.expect("it still leads");
+        sleep(VERIFY_INTERVAL + Duration::from_secs(5)).await;
+        running.quorum.append(epoch, None, vec![record(1)]).await.expect("it still leads");
+        node.kill(running).await;
+        let running = node.start().await;
+        until_ready(&running.quorum).await;
+        assert_eq!(running.machine.ids(), [0, 1]);
         node.end(running).await;
+        LogFault::PAYLOAD.apply(&node.disk);
         check_refuses(&mut node, "knows no other voter").await;
+    });
+}
+
+#[test]
+fn unreadable_recovery_point_is_replaced() {
+    run(async {
+        let (mut cluster, [_, at, _]) = cluster_with(QuorumTuning::default(), false, 5).await;
+        let running = cluster.running[at].take().expect("it is up");
+        cluster.nodes[at].end(running).await;
+        cluster.nodes[at].disk.fail_reads(&Path::new(LOG).join("recovery-point"), 0..1).expect("it exists");
+        check_rejoins(&mut cluster, at, 5).await;
+        assert!(copies(&cluster.nodes[at].disk).is_empty());
+    });
+}
+
+#[test]
+fn added_voter_that_lost_its_log_directory_catches_up_before_it_votes() {
+    run(async {
+        let mut cluster = TestQuorum::with_three_voters(QuorumTuning::default()).await;
+        cluster.wait_applied(cluster.append(0).await).await;
+        sleep(Duration::from_secs(3)).await;
+        cluster.kill(1).await;
+        cluster.nodes[1].disk.remove_dir_all(Path::new(LOG)).expect("it exists");
+        cluster.start_node(1).await;
+        assert!(quorum_at(&cluster, 1).is_catching_up());
+        cluster.kill(1).await;
+        check_rejoins(&mut cluster, 1, 1).await;
     });
 }
 
 /// A lower epoch in the leader change keeps the epochs in order.
 #[test]
-fn epoch_that_begins_without_a_leader_change_is_damage() {
+fn flipped_epoch_that_has_only_its_leader_change_is_damage() {
     run(async {
         let mut node = TestQuorumNode::new(1, "1@n1:9093", &PipeNetwork::new());
         node.bootstrap.clear();
         let running = node.start().await;
         let epoch = until_ready(&running.quorum).await;
-        let last = running.quorum.append(epoch, None, vec![record(0)]).await.expect("it leads");
+        let (_, last) = running.quorum.store().bounds();
         let first = running.quorum.read_log(Offset::ZERO, last, 1).expect("it is intact");
         node.end(running).await;
         LogFault::Flip(first.len() as u64 + 15, u8::try_from(epoch.get()).expect("small")).apply(&node.disk);
@@ -156,27 +188,47 @@ fn epoch_that_begins_without_a_leader_change_is_damage() {
 }
 
 #[test]
-fn running_voter_stops_for_a_repair_only_when_the_others_are_a_majority() {
-    for fault in [LogFault::EPOCH, LogFault::SnapshotsMissing, LogFault::VoteFlipped] {
+fn running_voter_repairs_its_files_from_memory() {
+    let others = [LogFault::SegmentsMissing, LogFault::VoteFlipped];
+    for (number, fault) in LogFault::COMMON.into_iter().chain(others).enumerate() {
         run(async {
-            let (mut cluster, [_, at, other]) = cluster_with(small(), false, 100).await;
-            cluster.kill(other).await;
-            sleep(Duration::from_secs(1)).await;
+            let (mut cluster, roles) = cluster_with(small(), false, 100).await;
+            let (at, leader) = (roles[number % 2], cluster.leader().await);
             fault.apply(&cluster.nodes[at].disk);
-            let quorum = quorum_at(&cluster, at).clone();
-            assert!(timeout(VERIFY_INTERVAL, quorum.stopped()).await.is_err());
-            assert!(quorum.damage().is_some(), "{fault:?}");
-            assert_eq!(cluster.up().filter(|it| it.quorum.damage().is_some()).count(), 1);
-            cluster.start_node(other).await;
-            timeout(Duration::from_secs(30), quorum.stopped()).await.expect("it stops");
+            quorum_at(&cluster, at).shared.verification_requested.notify_one();
+            sleep(Duration::from_secs(20)).await;
+            let quorum = quorum_at(&cluster, at);
+            assert_eq!((quorum.damage(), quorum.current().failure), (None, None), "{fault:?}");
+            assert_eq!((copies(&cluster.nodes[at].disk).len(), cluster.leader().await), (1, leader));
             cluster.kill(at).await;
             check_rejoins(&mut cluster, at, 100).await;
+            assert_eq!(copies(&cluster.nodes[at].disk).len(), 1, "{fault:?}");
         });
     }
 }
 
+/// A directory in the place of the vote's temporary file makes the repair from memory fail.
 #[test]
-fn leader_serves_no_flipped_epoch_and_stops_for_a_repair() {
+fn running_voter_stops_for_a_repair_only_when_the_others_are_a_majority() {
+    run(async {
+        let (mut cluster, [_, at, other]) = cluster_with(small(), false, 100).await;
+        cluster.kill(other).await;
+        let (disk, obstacle) = (cluster.nodes[at].disk.clone(), Path::new(LOG).join("quorum-state.tmp"));
+        disk.create_dir_all(&obstacle).expect("memory");
+        LogFault::EPOCH.apply(&disk);
+        let quorum = quorum_at(&cluster, at).clone();
+        assert!(timeout(VERIFY_INTERVAL, quorum.stopped()).await.is_err());
+        assert!(quorum.damage().is_some());
+        cluster.start_node(other).await;
+        timeout(Duration::from_secs(30), quorum.stopped()).await.expect("it stops");
+        cluster.kill(at).await;
+        disk.remove_dir_all(&obstacle).expect("it exists");
+        check_rejoins(&mut cluster, at, 100).await;
+    });
+}
+
+#[test]
+fn leader_serves_no_flipped_epoch_and_offers_a_snapshot_instead() {
     run(async {
         let (mut cluster, [leader, ..]) = cluster_with(QuorumTuning::default(), false, 5).await;
         LogFault::EPOCH.apply(&cluster.nodes[leader].disk);
@@ -188,7 +240,9 @@ fn leader_serves_no_flipped_epoch_and_stops_for_a_repair() {
             replica: None,
         };
         quorum_at(&cluster, leader).read(&from).expect_err("the batch is damaged");
-        timeout(Duration::from_secs(5), quorum_at(&cluster, leader).stopped()).await.expect("it stops");
+        sleep(Duration::from_secs(5)).await;
+        let read = quorum_at(&cluster, leader).read(&from).expect("it still leads");
+        assert!(matches!(read.outcome, ReadOutcome::Snapshot(_)));
         cluster.kill(leader).await;
         check_rejoins(&mut cluster, leader, 5).await;
     });
@@ -204,4 +258,26 @@ fn leader_replicates_a_rolled_back_log_again() {
         cluster.nodes[at].disk = earlier;
         check_rejoins(&mut cluster, at, 6).await;
     });
+}
+
+#[test]
+fn rolled_back_voter_elects_no_lagging_voter_while_all_are_up() {
+    for seed in 0..8 {
+        run(async {
+            let (mut cluster, [leader, at, lagging]) = cluster_with(QuorumTuning::default(), false, 5).await;
+            let earlier = copy_of(&cluster.nodes[at].disk);
+            cluster.kill(lagging).await;
+            cluster.append(5).await;
+            cluster.kill(at).await;
+            cluster.kill(leader).await;
+            cluster.nodes[at].disk = earlier;
+            for index in [at, lagging, leader] {
+                cluster.nodes[index].starts += seed;
+                cluster.start_node(index).await;
+                sleep(Duration::from_millis(100)).await;
+            }
+            cluster.wait_applied(cluster.append(6).await).await;
+            cluster.check_equal(&(0..=6).collect::<Vec<i64>>());
+        });
+    }
 }
