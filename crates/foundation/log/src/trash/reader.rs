@@ -55,17 +55,16 @@ impl EntryReader {
     /// Verifies the records from `start` to the end of `entry`. `live` is the directory of the log from which the entry
     /// was removed, if that still exists.
     pub fn open(trash: Arc<Trash>, entry: Entry, live: Option<&Path>, start: Offset) -> io::Result<Self> {
-        let mut segments = BTreeMap::new();
+        let entries = trash.related_entries(&entry);
+        if start < chain_start(&entries, entry.end) {
+            return Err(missing(start));
+        }
+        let mut segments = trash.segments_of(&entries)?;
         if let Some(live) = live.filter(|_| entry.precedes_log()) {
             let files = trash.disk().list(live)?;
             let bases = files.iter().filter_map(|it| parse_name(&it.name, LOG_SUFFIX));
             segments.extend(bases.map(|base| (base, live.to_owned())));
         }
-        let entries = trash.related_entries(&entry);
-        if start < chain_start(&entries, entry.end) {
-            return Err(missing(start));
-        }
-        segments.extend(trash.segments_of(&entries)?);
         let first = segments.range(..=start).next_back().map_or(start, |(base, _)| *base);
         let segments = segments.split_off(&first);
         let mut reader = Self {

@@ -118,14 +118,14 @@ impl Trash {
         segments.split_off(&entry.end.max(entry.start.next()));
         let first =
             segments.range(..=start.min(entry.start)).next_back().map_or(Offset::ZERO, |(base, _)| *base);
-        let segments = segments.split_off(&first);
+        let mut segments = segments.split_off(&first);
+        let shared = self.shared_segment(entry, live)?;
+        segments.retain(|base, _| shared.is_none_or(|(shared, _)| shared != *base));
         segments.iter().try_for_each(|(base, dir)| link_segment(disk, dir, *base, to))?;
         let end =
             segments.last_key_value().map(|(base, dir)| LogEnd::of_segment(disk, dir, *base)).transpose()?;
         // The log may still append to its first segment, so that is copied.
-        if let Some(live) = live.filter(|_| entry.precedes_log())
-            && let Some(base) = disk.list(live)?.iter().find_map(|it| parse_name(&it.name, LOG_SUFFIX))
-            && base < entry.end
+        if let Some((base, live)) = shared
             && end.is_none_or(|end| end <= base)
         {
             for name in [LOG_SUFFIX, SNAPSHOT_SUFFIX].map(|suffix| file_name(base, suffix)) {
@@ -136,6 +136,18 @@ impl Trash {
             }
         }
         disk.sync_dir(to)
+    }
+
+    /// Returns the first segment of the log in `live`, if it has records of `entry`. After a restore, the trash may have
+    /// an older version of it, with aborted records that the log no longer knows.
+    fn shared_segment<'a>(
+        &self,
+        entry: &Entry,
+        live: Option<&'a Path>,
+    ) -> io::Result<Option<(Offset, &'a Path)>> {
+        let Some(live) = live.filter(|_| entry.precedes_log()) else { return Ok(None) };
+        let base = self.disk().list(live)?.iter().find_map(|it| parse_name(&it.name, LOG_SUFFIX));
+        Ok(base.filter(|base| *base < entry.end).map(|base| (base, live)))
     }
 
     /// Returns the entries whose segments may form one log with those of `entry`, including itself.
@@ -154,7 +166,8 @@ impl Trash {
     ) -> Vec<Entry> {
         let mut entries = self.entries_of(partition, topic_id);
         entries.retain(|it| it.reason.cause.advances_start() && it.last_of_log.as_deref() == last_of_log);
-        entries.sort_by_key(|it| it.time);
+        // A segment is linked into the last entry that it overlaps, in this order.
+        entries.sort_by_key(|it| (it.time, it.end));
         entries
     }
 

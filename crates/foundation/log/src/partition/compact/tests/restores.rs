@@ -17,7 +17,7 @@ use crate::partition::{Log, RecoveryParams};
 use crate::testing::erase;
 use crate::trash::{Disposal, Entry, LogTrash, NewLog, Reason, Trash, TrashContext};
 
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 40;
 const STEPS: i64 = 120;
 const PRODUCERS: usize = 3;
 
