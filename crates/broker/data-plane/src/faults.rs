@@ -3,22 +3,26 @@
 //! A report copies in-memory state, and omits a fault whose records are no longer part of the log. Validation reads
 //! records on request, to find new faults and to clear those that were repaired.
 
-mod local;
 mod remote;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use config::units::format_millis;
+use log::Log;
+use log::integrity::DamageCause;
 use model::{MetadataStatus, Offset, ProducerId, Timestamp, TopicPartition};
 use removal::WaitReason;
 use replica::ReplicaRole;
 
 use crate::DataPlane;
+use crate::integrity::requested::verify_sample;
 use crate::partitions::partition::PartitionState;
 
 /// The time by which a producer's clock may be ahead without a report.
 const TIMESTAMP_AHEAD_MAX_MS: i64 = 60_000;
+/// The number of damaged ranges that are reported for one replica.
+const RANGES_MAX: usize = 8;
 
 /// The kinds of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +31,8 @@ pub enum FaultKind {
     Offline,
     /// A local batch is corrupt or unreadable.
     Corrupt,
+    /// This replica and another one are intact, but have different records at equal offsets.
+    ReplicasDiffer,
     /// The last compaction failed.
     Uncleanable,
     /// The leader cannot load the coordinator shard.
@@ -151,18 +157,24 @@ impl DataPlane {
 
     /// Validates local batches and remote segments for up to `limit`.
     pub async fn validate_records(&self, limit: Duration) {
-        let (plane, deadline) = (self.plane.clone(), self.plane.options.clock.now().after(limit));
-        let local = self.plane.options.blocking.run(move || local::validate(&plane, deadline));
-        let _ = tokio::join!(local, tokio::time::timeout(limit, remote::validate(&self.plane)));
+        let plane = self.plane.clone();
+        let configs = self.plane.options.blocking.run(move || {
+            let metadata = plane.options.published.get();
+            for partition in plane.partitions() {
+                partition.peek().check_tiering_config(&metadata.image, &partition.name);
+            }
+        });
+        let all = async { tokio::join!(configs, verify_sample(&self.plane), remote::validate(&self.plane)) };
+        let _ = tokio::time::timeout(limit, Box::pin(all)).await;
     }
 }
 
 /// Whether the replica's log is known or suspected to be incomplete, so that a copy of it would be too.
 pub(crate) fn may_lack_records(state: &PartitionState) -> bool {
-    use FaultKind::{Corrupt, Offline, SegmentMissing, Superseded, TieringUnset};
-    faults(state)
-        .iter()
-        .any(|(kind, ..)| matches!(kind, Offline | Corrupt | SegmentMissing | Superseded | TieringUnset))
+    use FaultKind::{Corrupt, Offline, ReplicasDiffer, SegmentMissing, Superseded, TieringUnset};
+    faults(state).iter().any(|(kind, ..)| {
+        matches!(kind, Offline | Corrupt | ReplicasDiffer | SegmentMissing | Superseded | TieringUnset)
+    })
 }
 
 /// Describes a timestamp in the future that stops time retention at a leader's oldest local or remote segment.
@@ -183,6 +195,24 @@ fn timestamp_wait(state: &PartitionState, now: Timestamp) -> Option<String> {
     })
 }
 
+/// Describes the damaged ranges. Adjacent ones with one cause are joined, so that a consumer can resume after each.
+fn damage_faults(state: &PartitionState, log: &Log) -> Vec<(FaultKind, String, Option<Offset>)> {
+    let damage = log.damage();
+    let ranges =
+        damage.chunk_by(|one, next| one.offsets.end == next.offsets.start && one.cause == next.cause);
+    let faults = ranges.take(RANGES_MAX).map(|parts| {
+        let (start, end, cause) =
+            (parts[0].offsets.start, parts[parts.len() - 1].offsets.end, parts[0].cause);
+        let kind = match cause {
+            DamageCause::Missing | DamageCause::Truncated => FaultKind::SegmentMissing,
+            DamageCause::Corrupt | DamageCause::Unreadable => FaultKind::Corrupt,
+        };
+        let (last, repair) = (end.plus(-1), state.repair.describe());
+        (kind, format!("the records from offset {start} to {last} are {cause}; {repair}"), Some(end))
+    });
+    faults.collect()
+}
+
 fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
     let Some(log) = &state.log else {
         return vec![match &state.faults.unopened {
@@ -190,12 +220,9 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
             None => (FaultKind::Offline, String::new(), None),
         }];
     };
-    let (known, mut found) = (&state.faults, Vec::new());
+    let (known, mut found) = (&state.faults, damage_faults(state, log));
     let offsets = log.start_offset()..log.end_offset();
-    // Corruption is also the cause of the other local faults.
-    for (_, corruption) in known.corruptions.range(offsets.clone()) {
-        found.push((FaultKind::Corrupt, corruption.error.clone(), corruption.next));
-    }
+    // Damage is also the cause of a failed compaction.
     if found.is_empty()
         && let Some((start, error)) = &known.cleaner_error
         && *start == offsets.start
@@ -206,20 +233,13 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
     if let Some((_, error)) = known.shard_error.as_ref().filter(|(epoch, _)| state.is_leader_in(*epoch)) {
         found.push((FaultKind::ShardNotLoaded, error.clone(), None));
     }
-    let is_compacted = known.was_compacted || state.settings.topic.cleanup.compact;
-    // A copy lacks the cleanup.policy of its source. Unlike a lost segment, compaction leaves gaps within segments.
-    let is_copied = |end: Offset| Some(end) <= known.copied_end && log.base_offsets().all(|base| base != end);
-    if let Some(end) = known
-        .gap_ends
-        .iter()
-        .copied()
-        .find(|end| !is_compacted && offsets.start < *end && *end < offsets.end && !is_copied(*end))
-    {
-        found.push((
-            FaultKind::SegmentMissing,
-            format!("consumers skip to offset {end}. If the topic was compacted and has lost its cleanup.policy, set that instead"),
-            None,
-        ));
+    if let Some((peer, range)) = known.difference.as_ref().filter(|(_, it)| it.end > offsets.start) {
+        let error = format!(
+            "broker {peer} has other records between offsets {} and {}",
+            range.start,
+            range.end.plus(-1)
+        );
+        found.push((FaultKind::ReplicasDiffer, error, None));
     }
     if state.lacks_oldest_records() {
         let error =

@@ -13,6 +13,7 @@ use replica::{Replica, ReplicaRole};
 use super::DataPlane;
 use crate::partitions::batch_traces::BatchTraceEvent;
 use crate::partitions::health::BrokerHealth;
+use crate::partitions::integrity_state::IntegrityInspection;
 use crate::partitions::isr_queue::IsrCounts;
 use crate::partitions::log_metrics::LogMetricsInspection;
 use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
@@ -209,6 +210,11 @@ impl DataPlane {
     /// Returns the counters of ISR changes proposed by this broker.
     pub fn isr_counts(&self) -> &IsrCounts {
         &self.plane.isr.counts
+    }
+
+    /// Returns the damage, and the counters of verifications and of the scrub.
+    pub fn inspect_integrity(&self) -> IntegrityInspection {
+        self.plane.integrity.inspect()
     }
 
     /// Returns the number of offline log directories.

@@ -9,6 +9,7 @@
 //!   apply         applies metadata steps to partitions, as `apply-plan` decides
 //!   maintenance   periodic tasks: flush, retention, compaction, tiering
 //!   replication   replica fetchers, ISR changes, moves between log directories
+//!   integrity     verification of logs, the scrub, comparison of replicas
 //!   share         share partitions and share sessions
 //!   partitions    the hosted partitions, and the state that the modules above share
 //!   trash         the trash, and the recent settings that decide what goes there
@@ -20,6 +21,7 @@ mod deletion_gate;
 mod faults;
 mod health_monitor;
 mod inspect;
+mod integrity;
 mod load_report;
 mod log_starts;
 mod maintenance;
@@ -57,6 +59,7 @@ pub use crate::options::{DataPlaneError, DataPlaneOptions};
 pub use crate::partitions::batch_traces::{
     AppendTiming, BatchTrace, BatchTraceEvent, FetchRecipient, TraceStage,
 };
+pub use crate::partitions::integrity_state::IntegrityInspection;
 pub use crate::partitions::isr_queue::IsrCounts;
 pub use crate::partitions::leader_handle::{
     LeaderAppendInfo, LeaderHandle, LeaderHandleError, LogOffsets, MirrorWriteError, MirroredLog,
@@ -178,6 +181,8 @@ impl DataPlane {
             inventory,
         });
         plane.tasks.spawn("the health monitor", health_monitor::run(plane.clone()));
+        plane.tasks.spawn("the damage monitor", integrity::monitor::run(plane.clone()));
+        plane.tasks.spawn("the scrub", integrity::scrub::run(plane.clone()));
         plane.tasks.spawn("the ISR manager", replication::isr::run(plane.clone()));
         plane.tasks.spawn("log maintenance", maintenance::periodic::run(plane.clone()));
         plane.tasks.spawn("the log cleaner", maintenance::cleaner::run(plane.clone()));

@@ -10,6 +10,8 @@ pub mod faults;
 pub mod gaps;
 pub mod health;
 pub mod incoming;
+pub mod integrity;
+pub mod integrity_state;
 pub mod isr_queue;
 pub mod leader_handle;
 pub mod log_metrics;

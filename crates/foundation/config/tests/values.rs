@@ -264,6 +264,8 @@ const OWN_KEYS: &[&str] = &[
     "http.listener.users",
     "java.security.auth.login.config",
     "log.dir.reserve.bytes",
+    "log.scrub.interval.ms",
+    "log.scrub.max.bytes.per.second",
     "log.trash.min.free.bytes",
     "log.trash.retention.ms",
     "metrics.max.series",

@@ -13,5 +13,7 @@ pub use running::RunningMarker;
 
 /// The file in the metadata log directory in which a node saves its time.
 pub const CLOCK_FILE: &str = ".kastle_clock";
+/// The file in which a broker saves the progress of its scrub.
+pub const SCRUB_FILE: &str = ".kastle_scrub";
 /// The files that mark a directory of a stopped and of a running broker.
 pub const MARKER_FILES: [&str; 2] = [clean_shutdown::MARKER, running::MARKER];

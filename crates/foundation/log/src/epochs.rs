@@ -95,6 +95,11 @@ impl LeaderEpochCache {
         Self { dirty: true, ..Self::default() }
     }
 
+    /// Makes the next [`Self::persist`] write the file.
+    pub(crate) fn mark_dirty(&mut self) {
+        self.dirty = true;
+    }
+
     /// Whether the checkpoint file may start below `start`.
     pub fn is_persisted_below(&self, start: Offset) -> bool {
         self.persisted_start.unwrap_or(Offset::ZERO) < start

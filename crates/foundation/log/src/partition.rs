@@ -343,7 +343,7 @@ impl Log {
     /// writing the data that this one lost.
     pub fn complete_sync(&mut self, synced: io::Result<CompletedSync>) -> Result<(), LogError> {
         let synced = synced.map_err(|source| {
-            if is_exhausted(&source) {
+            if is_exhausted(&source) || self.lacks_dir(&source) {
                 // A sync opens only the directory, after all files were synced.
                 self.dir_unsynced = true;
                 self.manifest.is_dirty |= self.segments.len() > 1;
@@ -453,7 +453,7 @@ impl Log {
         let Some(topic) = self.topic_id.filter(|_| self.topic_id_unwritten) else { return Ok(()) };
         if let Err(source) = partition_metadata::write(self.disk.as_ref(), &self.dir, topic) {
             // On a full disk, the write is retried next time.
-            self.poisoned |= !is_temporary(&source);
+            self.poisoned |= !is_temporary(&source) && !self.lacks_dir(&source);
             let path = self.dir.join(partition_metadata::FILE_NAME);
             return Err(LogError::Io { action: "write", path, source });
         }
@@ -491,7 +491,7 @@ impl Log {
         action: &'static str,
     ) -> Result<T, LogError> {
         operation(self).map_err(|source| {
-            self.poisoned |= !is_temporary(&source);
+            self.poisoned |= !is_temporary(&source) && !self.lacks_dir(&source);
             LogError::Io { action, path: self.dir.clone(), source }
         })
     }

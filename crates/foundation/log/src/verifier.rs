@@ -125,6 +125,13 @@ impl Verifier {
         self.is_done
     }
 
+    /// Whether the steps so far have found a bad batch, or a file that is too short.
+    pub fn has_found_damage(&self) -> bool {
+        !self.damage.is_empty()
+            || self.position > self.intact_end()
+            || self.reader.as_ref().is_some_and(|it| it.len < self.view.size)
+    }
+
     /// Verifies about `bytes_max` bytes, and returns their number. An error is no sign of damage.
     pub fn step(&mut self, bytes_max: usize) -> Result<u64, LogError> {
         if self.is_done {

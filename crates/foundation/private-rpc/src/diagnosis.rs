@@ -61,6 +61,8 @@ pub mod fault_kind {
     pub const COMPACTION_POSTPONED: i8 = 14;
     /// The partition is offline, and this replica may lead only after a comparison with the others in `isr`.
     pub const UNCONFIRMED: i8 = 15;
+    /// This replica and another one are intact, but have different records at equal offsets.
+    pub const REPLICAS_DIFFER: i8 = 16;
 }
 
 impl MirrorPartitionStatus {

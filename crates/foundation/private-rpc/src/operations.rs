@@ -8,6 +8,7 @@
 
 #[macro_use]
 mod declare;
+mod integrity;
 mod outcome;
 mod permission;
 mod values;
@@ -20,6 +21,7 @@ use record_schemas::codec::{DecodeError, EncodeError, Form, Reader, Wire};
 use self::Permission::{
     Cluster, ClusterOrTopic, Describe, Diagnosis, DiagnosisOrClusterAction, NodeConnection, Nothing, Restore,
 };
+pub use self::integrity::{DamagedRange, RangeDigest, ReplicaIntegrity, VerifyCursor, VerifyProgress};
 pub use self::outcome::{OperationError, OperationReply, OperationResult, Rejection, Responder};
 pub use self::permission::Permission;
 pub use self::values::{
@@ -134,6 +136,13 @@ operations! {
         118 CopyTrash { query: TrashQuery, partition: i32, start: i64 } -> TrashCopyReport, needs Restore(&query.topic);
         /// Checks that this broker can store `bytes` of such a copy without evicting trash entries.
         119 CheckCopySpace { query: TrashQuery, bytes: i64 } -> Done, needs Restore(&query.topic);
+        /// Verifies the next segments of a topic's replicas, or of all for the zero ID. It reads for about 1 s, but
+        /// completes its last segment.
+        120 VerifyReplicas { topic_id: Uuid, cursor: Option<VerifyCursor> } -> VerifyProgress, needs Cluster(Alter);
+        /// Returns a replica's damage, and the digest of the first comparable part of a range. `verifies` first verifies
+        /// the segments at the ends of that part.
+        121 DescribeReplica { topic_id: Uuid, partition: i32, start: i64, end: i64, verifies: bool } -> ReplicaIntegrity,
+            needs DiagnosisOrClusterAction;
     }
 
     /// The connection on which the request arrives, before it reads the next one.

@@ -113,14 +113,6 @@ impl Operator {
         let length = u32::from_be_bytes(fs::read(&path)?.get(8..12).context("the log is empty")?.try_into()?);
         Ok(fs::File::options().write(true).open(path)?.write_all_at(b"XXXX", u64::from(length) + 8)?)
     }
-
-    /// Follows a fix that needs a stopped broker.
-    fn follow_stopped(&mut self, broker: i32, fix: &str) -> Result<()> {
-        ensure!(fix.contains(&format!("Stop broker {broker},")), "{fix}");
-        self.cluster.node(broker).stop()?;
-        self.follow(fix)?;
-        self.cluster.spawn_all()
-    }
 }
 
 fn shell(command: &str) -> Result<()> {
@@ -268,12 +260,19 @@ fn a_remote_segment_is_a_problem_until_it_is_restored() -> Result<()> {
 }
 
 #[test]
-fn corrupt_replicas_are_copied_again_and_their_logs_archived() -> Result<()> {
+fn a_corrupt_replica_is_repaired_and_a_renamed_log_is_archived() -> Result<()> {
     let mut operator = Operator::start(3, steady_cluster())?;
     operator.run("topics create orders --replica-assignment 1:2:3")?;
     operator.produce("orders", 10)?;
+    let dir = operator.cluster.data_dir(1).join("orders-0");
+    let intact = fs::read(dir.join(SEGMENT))?;
     operator.corrupt(1, "orders-0")?;
-    operator.follow_stopped(1, &operator.await_fix("log-corrupt", "orders-0 on broker 1")?)?;
+    operator.await_only(&[])?;
+    assert_eq!(fs::read(dir.join(SEGMENT))?, intact);
+
+    operator.cluster.node(1).stop()?;
+    fs::rename(&dir, dir.with_extension("1-stray"))?;
+    operator.cluster.spawn_all()?;
     operator.await_only(&["stray-logs"])?;
     operator.run("leaders elect orders")?;
     operator.await_records("orders", 10)?;
@@ -304,7 +303,7 @@ fn corrupt_replicas_are_copied_again_and_their_logs_archived() -> Result<()> {
 }
 
 #[test]
-fn a_replica_that_lacks_a_segment_is_copied_again() -> Result<()> {
+fn a_replica_that_lacks_a_segment_is_repaired() -> Result<()> {
     [0, 1].into_iter().try_for_each(check_removed_segment)
 }
 
@@ -314,16 +313,10 @@ fn check_removed_segment(index: usize) -> Result<()> {
     operator.produce("orders", 4_000)?;
     operator.cluster.node(1).stop()?;
     fs::remove_file(&find(&operator.cluster.data_dir(1).join("orders-0"), "log")?[index])?;
-    // The evidence outlasts a restart, and the followers keep their copies while this replica leads.
     operator.cluster.spawn_all()?;
-    operator.cluster.node(1).stop()?;
-    operator.cluster.spawn_all()?;
-    operator.await_only(&["segment-missing"])?;
+    operator.await_only(&[])?;
     operator.run("leaders elect orders")?;
     operator.produce("orders", 1)?;
-    operator.follow_stopped(1, &operator.await_fix("segment-missing", "orders-0 on broker 1")?)?;
-    operator.await_only(&["stray-logs"])?;
-    operator.run("leaders elect orders")?;
     operator.await_records("orders", 4_001)
 }
 

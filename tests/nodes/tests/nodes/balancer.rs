@@ -45,13 +45,13 @@ async fn balance(cluster: &Cluster) -> String {
 }
 
 #[test]
-fn a_follower_is_not_replaced_by_a_copy_of_a_damaged_leader() {
-    let faults: [(SegmentFault, &str); 3] = [
-        (|_, _| (), "2 [1, 2]"),
-        (|disk, segment| disk.remove_file(segment).expect("it exists"), "2 [2, 3]"),
-        (|disk, segment| Corruption::Flip(65, 1).apply(disk, segment), "2 [2, 3]"),
+fn a_move_from_a_damaged_leader_loses_no_record() {
+    let faults: [SegmentFault; 3] = [
+        |_, _| (),
+        |disk, segment| disk.remove_file(segment).expect("it exists"),
+        |disk, segment| Corruption::Flip(65, 1).apply(disk, segment),
     ];
-    for (fault, expected) in faults {
+    for fault in faults {
         run(async {
             let mut cluster = uneven_cluster(&[2, 3]).await;
             cluster.stop(2).await;
@@ -63,15 +63,16 @@ fn a_follower_is_not_replaced_by_a_copy_of_a_damaged_leader() {
             fault(disk, &files[1]);
             cluster.boot(2).await;
             wait_for_isr(&cluster.client(3).await, "t", "2 [2, 3]").await;
-            assert_eq!(balance(&cluster).await, expected);
-            assert!(
-                cluster
-                    .node(1)
-                    .metadata()
-                    .image
-                    .topics()
-                    .all(|it| it.partitions().all(|it| !it.1.is_reassigning()))
-            );
+            balance(&cluster).await;
+            sleep(Duration::from_secs(120)).await;
+            let client = cluster.client(1).await;
+            assert!(leader_and_isr(&client, "t").await.ends_with("[1, 2]"));
+            cluster.stop(2).await;
+            wait_for_isr(&client, "t", "1 [1]").await;
+            let (_, id) = leader(&client, "t").await;
+            for offset in 0..50 {
+                assert!(fetch(&client, id, offset, 0).await.starts_with(&format!("@{offset} record")));
+            }
         });
     }
 }

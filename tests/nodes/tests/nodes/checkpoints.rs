@@ -83,6 +83,9 @@ fn startup_lowers_checkpoints_to_the_recovered_log_end() {
         let mut cluster = stopped_cluster().await;
         let segment = Path::new("/data/u-0/00000000000000000000.log");
         cluster.disk(1).remove_file(segment).expect("no fault");
+        // As after Kafka has run. A listed segment would be damage, and the log would keep its end.
+        let prefixes = Path::new("/data").join(log::integrity::prefixes::FILE_NAME);
+        cluster.disk(1).remove_file(&prefixes).expect("no fault");
         cluster.boot(1).await;
         cluster.kill(1);
         check(cluster.disk(1), ["t-0@3 u-0@0", "t-0@3 u-0@0", "t-0@1"]);

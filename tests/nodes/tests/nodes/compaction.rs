@@ -182,7 +182,7 @@ fn a_follower_without_a_controller_does_not_compact_by_an_outdated_policy() {
 }
 
 #[test]
-fn corrupt_log_is_not_compacted_and_does_not_block_others() {
+fn corrupt_log_is_compacted_only_above_its_damage_and_does_not_block_others() {
     run(async {
         let cluster = Cluster::start_configured(1, 2, "log.cleaner.backoff.ms=20000\n").await;
         let client = cluster.client(1).await;
@@ -195,11 +195,14 @@ fn corrupt_log_is_not_compacted_and_does_not_block_others() {
         write(&second, "good", 100).await;
         let corrupt_segment = std::path::Path::new("/data/bad-0/00000000000000000000.log");
         cluster.disk(2).flip(corrupt_segment, 500, 1).expect("within the file");
+        let read_corrupt = || disk::read_file(cluster.disk(2), corrupt_segment, 1 << 20).expect("it exists");
+        let corrupt = read_corrupt();
         let before = log_bytes(&cluster, 2, "bad");
         wait_for_log_size(&cluster, 2, "good", 4_000).await;
         tokio::time::sleep(Duration::from_secs(120)).await;
-        assert_eq!(log_bytes(&cluster, 2, "bad"), before);
-        assert_eq!(cluster.node(2).log_work().cleaner.backlog.uncleanable, 1);
+        assert!(log_bytes(&cluster, 2, "bad") < before);
+        assert_eq!(read_corrupt(), corrupt);
+        assert_eq!(cluster.node(2).log_work().cleaner.backlog.uncleanable, 0);
         assert_eq!(produce(&second, "bad", 1, keyed("k", Some("v"))).await, Ok(100));
         let is_cleaned_file = |path: &std::path::PathBuf| path.to_string_lossy().ends_with(".cleaned");
         assert!(!cluster.disk(2).files().iter().any(|(path, _)| is_cleaned_file(path)));

@@ -142,7 +142,7 @@ fn unknown_partitions_are_rejected_individually() {
 /// The batch CRC does not cover the base offset. A flipped bit there must not make the coordinator silently
 /// skip the batches that follow.
 #[test]
-fn coordinator_does_not_load_a_log_with_a_corrupt_offset() {
+fn coordinator_loads_a_log_with_a_corrupt_offset_only_after_its_repair() {
     // Byte 0 moves the offset far past the log end; byte 7 moves it among the next batches.
     for byte in [0, 7] {
         run(async {
@@ -167,13 +167,12 @@ fn coordinator_does_not_load_a_log_with_a_corrupt_offset() {
             cluster.kill_for_restart(first);
             group.bootstrap_node = others[0];
             tokio::time::sleep(Duration::from_secs(5)).await;
-            let second = group.coordinator(&cluster).await;
+            group.coordinator(&cluster).await;
             assert_eq!(group.commit_once(&cluster, "t", &[(0, 9)]).await, "t-0 NOT_COORDINATOR");
-            flip(&cluster);
             cluster.boot(first).await;
             cluster.ready(first).await;
-            cluster.kill(second);
-            group.bootstrap_node = first;
+            tokio::time::sleep(Duration::from_secs(60)).await;
+            cluster.kill(first);
             assert_eq!(group.offsets(&cluster, "t", &[0]).await, "8");
         });
     }

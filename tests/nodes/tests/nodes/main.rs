@@ -58,4 +58,5 @@ mod timely_retention;
 mod transactions;
 mod trash_copies;
 mod user_access;
+mod verification;
 mod vulnerabilities;

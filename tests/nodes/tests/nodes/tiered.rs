@@ -475,7 +475,7 @@ fn first_file(disk: &MemDisk, suffix: &str) -> PathBuf {
 }
 
 #[test]
-fn corrupt_segment_is_not_uploaded_and_intact_replicas_are_not_deleted() {
+fn an_intact_copy_is_uploaded_instead_of_a_corrupt_segment() {
     run(async {
         let (mut cluster, client, second, id) = start_tiered(3, TIERED, &CONFIGS).await;
         cluster.shared.rename(Path::new(MOUNT), Path::new("/gone")).expect("no fault");
@@ -484,9 +484,7 @@ fn corrupt_segment_is_not_uploaded_and_intact_replicas_are_not_deleted() {
         cluster.disk(2).flip(&file, 70, 1).expect("the file exists");
         cluster.shared.rename(Path::new("/gone"), Path::new(MOUNT)).expect("no fault");
         tokio::time::sleep(Duration::from_secs(120)).await;
-        let offsets =
-            [offset_at(&second, "t", LATEST_TIERED).await, offset_at(&second, "t", EARLIEST_LOCAL).await];
-        assert_eq!(offsets, [-1, 0]);
+        assert!(cluster.shared.files().iter().any(|(path, _)| path.extension() == Some("segment".as_ref())));
         cluster.stop(2).await;
         wait_for_isr(&client, "t", "3 [3]").await;
         let third = cluster.client(3).await;

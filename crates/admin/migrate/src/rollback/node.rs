@@ -178,6 +178,7 @@ impl ReturningNode {
                 .chain(&[
                     log::dirs::headroom::FILE_NAME,
                     log::dirs::CLOCK_FILE,
+                    log::dirs::SCRUB_FILE,
                     log::integrity::prefixes::FILE_NAME,
                     log::dirs::probe::FILE_NAME,
                     log::deletion_hold::FILE_NAME,

@@ -111,7 +111,7 @@ struct RuntimeState<H> {
 enum ShardStage<H> {
     Loading,
     Open(Box<Open<H>>),
-    /// An operation panicked, and may have left the shard half updated.
+    /// A new runtime must load the shard: an operation panicked, or a log that did not load was repaired.
     Failed,
     Closed,
 }
@@ -221,11 +221,16 @@ impl<H: CoordinatorShard> ShardRuntime<H> {
     /// Loads the shard and runs it until the leader epoch ends or the node stops. After a panic, returns the
     /// runtime that replaces this one.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) -> Option<Arc<Self>> {
+        let revision = self.leader.intact_revision();
         let loaded = tokio::select! {
             loaded = self.load() => loaded,
             () = stop.cancelled() => None,
         };
+        let has_failed = loaded.is_none();
         self.open(loaded);
+        if has_failed && stop.run_until_cancelled(self.leader.wait_for_repair(revision)).await == Some(true) {
+            self.with_state(|state| state.stage = ShardStage::Failed);
+        }
         loop {
             match self.with_state(|state| self.try_step(state)) {
                 TaskAction::End => return self.close(),

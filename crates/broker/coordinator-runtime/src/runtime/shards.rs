@@ -123,7 +123,7 @@ impl<H: CoordinatorShard> ShardMap<H> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs the shard of a partition, and replaces it after each panic.
+    /// Runs the shard of a partition, and replaces it after each panic, and after the repair of a log that did not load.
     async fn supervise(
         self: Arc<Self>,
         index: i32,

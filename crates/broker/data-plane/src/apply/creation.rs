@@ -23,6 +23,9 @@ impl MetadataApplier {
         }
         let created = self.create_replicas(new_replicas).await;
         self.plane.insert(created.iter().cloned());
+        for partition in &created {
+            self.plane.observe_damage(partition, &mut partition.peek());
+        }
         self.resume_moves(&created);
     }
 

@@ -25,6 +25,7 @@ use crate::maintenance::cleaner::horizon::TombstoneHorizons;
 use crate::maintenance::cleaner::offsets::CleanedOffsets;
 use crate::maintenance::cleaner::pass::PassOutcome;
 use crate::maintenance::cleaner::throttle::CleanerThrottle;
+use crate::partitions::integrity::WHOLE_LOG;
 use crate::partitions::log_metrics::CleanerBacklog;
 use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
@@ -65,8 +66,8 @@ struct LogCleaner {
     paused: BTreeMap<PartitionKey, Option<Millis>>,
     /// The paused logs whose backoff ends early at the eviction threshold, with their log directories.
     postponed: BTreeMap<PartitionKey, usize>,
-    /// Logs whose last pass failed.
-    uncleanable: BTreeSet<PartitionKey>,
+    /// Logs whose last pass failed, with their revision then. Its change ends the backoff.
+    uncleanable: BTreeMap<PartitionKey, Option<u64>>,
     throttle: Arc<CleanerThrottle>,
 }
 
@@ -152,7 +153,7 @@ impl LogCleaner {
             plans: BTreeMap::new(),
             paused: BTreeMap::new(),
             postponed: BTreeMap::new(),
-            uncleanable: BTreeSet::new(),
+            uncleanable: BTreeMap::new(),
             throttle: Arc::default(),
         }
     }
@@ -168,6 +169,24 @@ impl LogCleaner {
         self.postponed.retain(|_, it| *it != dir);
     }
 
+    /// Has a log verified. Once its damage is known, the cleaner can compact above it.
+    fn mark_uncleanable(&mut self, partition: &Partition) {
+        self.uncleanable.insert(partition.key, partition.revision());
+        self.plane.suspect_range(partition.key, WHOLE_LOG);
+    }
+
+    /// Forgets the failures of logs that have changed, or are not among the `compacted` ones.
+    fn resume_changed(&mut self, compacted: &[Arc<Partition>]) {
+        self.uncleanable.retain(|key, revision| {
+            let found = compacted.binary_search_by_key(key, |it| it.key);
+            let is_unchanged = found.is_ok_and(|index| compacted[index].revision() == *revision);
+            if !is_unchanged && self.paused.get(key).is_some_and(Option::is_some) {
+                self.paused.remove(key);
+            }
+            is_unchanged
+        });
+    }
+
     /// Plans a pass for each log that is due, and returns the confirmed one with the highest dirty ratio.
     async fn choose(&mut self) -> Option<(Arc<Partition>, PassPlan)> {
         let earlier_plans = std::mem::take(&mut self.plans);
@@ -178,8 +197,7 @@ impl LogCleaner {
         self.horizons.update(&self.plane, now, partitions.iter());
         self.paused.retain(|_, until| until.is_none_or(|until| until > now));
         self.postponed.retain(|key, _| self.paused.contains_key(key));
-        let is_hosted = |key: &PartitionKey| partitions.binary_search_by_key(key, |it| it.key).is_ok();
-        self.uncleanable.retain(is_hosted);
+        self.resume_changed(&partitions);
         let mut backlog = CleanerBacklog { uncleanable: self.uncleanable.len(), ..CleanerBacklog::default() };
         let candidates: Vec<_> = partitions
             .into_iter()
@@ -226,7 +244,7 @@ impl LogCleaner {
                     tracing::error!(partition = %partition.name, %error, "cannot read a compacted log");
                     partition.peek().record_uncleanable(&error);
                     self.paused.insert(partition.key, Some(now.after(UNCLEANABLE_BACKOFF)));
-                    self.uncleanable.insert(partition.key);
+                    self.mark_uncleanable(&partition);
                 }
             }
         }
@@ -240,7 +258,7 @@ impl LogCleaner {
     async fn finish_pass(&mut self, partition: &Arc<Partition>, outcome: PassOutcome) {
         let now = self.plane.options.clock.now();
         if matches!(outcome, PassOutcome::Uncleanable) {
-            self.uncleanable.insert(partition.key);
+            self.mark_uncleanable(partition);
         } else {
             self.uncleanable.remove(&partition.key);
             partition.peek().faults.cleaner_error = None;

@@ -2,11 +2,13 @@
 //!
 //! The state is in memory and belongs to the replica, so it ends when the replica is removed or the broker restarts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
+use std::time::Duration;
 
-use model::{LeaderEpoch, Offset};
+use model::{LeaderEpoch, Millis, NodeId, Offset};
 use tiering::RemoteSegment;
 
 use crate::partitions::remote::{Download, DownloadSpan};
@@ -15,16 +17,18 @@ use crate::partitions::remote::{Download, DownloadSpan};
 pub const REMOTE_FAULTS_MAX: usize = 8;
 /// The number of fetch offsets that a replica tracks. A consumer fetches ahead of the batch at which it stops.
 const FETCHES_MAX: usize = 4;
+/// The least time between two fetches that count as a repetition. Consumers at the end of a log all fetch the same offsets.
+const REPEAT_MIN: Duration = Duration::from_secs(1);
+/// The age from which a fetch offset is replaced first.
+const FETCH_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The known faults of a replica.
 #[derive(Default)]
 pub struct FaultState {
-    /// The corrupt batches that were found, by offset.
-    pub corruptions: BTreeMap<Offset, Corruption>,
+    /// Another intact replica, and a range in which its records differ.
+    pub difference: Option<(NodeId, Range<Offset>)>,
     /// The directory of a log that is too corrupt to be opened, and the error.
     pub unopened: Option<(PathBuf, String)>,
-    /// The offset at which the cleaner found corruption.
-    pub suspect: Option<Offset>,
     /// The error of the last compaction, and the log start offset at that time.
     pub cleaner_error: Option<(Offset, String)>,
     /// Whether the last pass was postponed because it could evict trash entries.
@@ -40,25 +44,8 @@ pub struct FaultState {
     /// Whether a restored log was created empty, because its trash entry no longer existed. Following a leader
     /// clears it.
     pub lacks_trash_entry: bool,
-    /// The offsets of the batches that follow a gap.
-    pub gap_ends: BTreeSet<Offset>,
-    /// Whether the log has more gaps than missing segments would explain.
-    pub was_compacted: bool,
-    /// The end of the records that were restored from another topic, which may have been compacted.
-    pub copied_end: Option<Offset>,
-    /// The last distinct offsets from which consumers fetched records, oldest first.
-    fetches: [Offset; FETCHES_MAX],
-}
-
-/// A local batch that cannot be read.
-#[derive(Clone)]
-pub struct Corruption {
-    /// The offset whose read fails.
-    pub offset: Offset,
-    /// The offset after the batch, if its header is plausible.
-    pub next: Option<Offset>,
-    /// The error.
-    pub error: String,
+    /// Some offsets from which records were fetched, each with the time of its first fetch or its last repetition.
+    fetches: [Option<(Offset, Millis)>; FETCHES_MAX],
 }
 
 /// A remote segment that cannot be read.
@@ -73,17 +60,26 @@ pub struct RemoteFault {
 }
 
 impl FaultState {
-    /// Records a consumer's fetch, unless the consumer has caught up.
-    pub fn record_fetch(&mut self, offset: Offset, high_watermark: Offset) {
-        if offset < high_watermark && !self.fetches.contains(&offset) {
-            self.fetches.copy_within(1.., 0);
-            self.fetches[FETCHES_MAX - 1] = offset;
+    /// Records a fetch that has records. Returns whether it repeats an earlier one, whose reader may have rejected them.
+    pub fn record_fetch(&mut self, offset: Offset, now: Millis) -> bool {
+        if let Some((_, at)) = self.fetches.iter_mut().flatten().find(|it| it.0 == offset) {
+            let is_repeated = now.since(*at) >= REPEAT_MIN;
+            if is_repeated {
+                *at = now;
+            }
+            return is_repeated;
         }
+        // Readers that advance replace the highest offset, so that of a stuck reader stays.
+        let replaced = self.fetches.iter_mut().max_by_key(|slot| {
+            (slot.is_none(), slot.map(|(offset, at)| (now.since(at) > FETCH_AGE_MAX, offset)))
+        });
+        *replaced.expect("the array is not empty") = Some((offset, now));
+        false
     }
 
     /// Returns the offsets at which a reader may have stopped.
-    pub fn suspects(&self) -> impl Iterator<Item = Offset> {
-        self.suspect.into_iter().chain(self.fetches)
+    pub fn fetch_offsets(&self) -> impl Iterator<Item = Offset> {
+        self.fetches.into_iter().flatten().map(|(offset, _)| offset)
     }
 
     /// Records the result of each piece of a download.

@@ -1,4 +1,4 @@
-//! Finds the offsets that a log skips, for the validation of local logs and of the balancer's copies.
+//! Finds the offsets that a log skips, for the validation of the balancer's copies.
 
 use std::ops::RangeInclusive;
 
@@ -11,11 +11,6 @@ pub fn before(header: &BatchHeader, expected: Offset) -> Option<RangeInclusive<O
     (header.base_offset > expected && !header.is_legacy()).then(|| expected..=header.base_offset.plus(-1))
 }
 
-/// Whether offsets are missing within a batch, which only compaction causes.
-pub fn is_sparse(header: &BatchHeader) -> bool {
-    header.count <= header.last_offset_delta && !header.is_legacy()
-}
-
 #[cfg(test)]
 mod tests {
     use model::Timestamp;
@@ -23,18 +18,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn gaps_are_found_before_and_within_batches_of_the_current_format() {
+    fn gaps_are_found_before_batches_of_the_current_format() {
         let mut header = BatchHeader::parse_unchecked(&crate::tests::batch(Timestamp::new(1), "v"))
             .expect("a valid batch");
         for (magic, base, last_delta, expected) in [
-            (2, 5, 0, (None, false)),
-            (2, 8, 0, (Some(Offset::new(5)..=Offset::new(7)), false)),
-            (2, 4, 1, (None, true)),
-            (1, 8, 1, (None, false)),
+            (2, 5, 0, None),
+            (2, 8, 0, Some(Offset::new(5)..=Offset::new(7))),
+            (2, 4, 1, None),
+            (1, 8, 1, None),
         ] {
             (header.magic, header.base_offset, header.last_offset_delta) =
                 (magic, Offset::new(base), last_delta);
-            assert_eq!((before(&header, Offset::new(5)), is_sparse(&header)), expected);
+            assert_eq!(before(&header, Offset::new(5)), expected);
         }
     }
 }

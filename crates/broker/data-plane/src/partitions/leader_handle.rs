@@ -4,8 +4,8 @@
 //! one leader epoch. A handle rejects every operation once its epoch has ended, which fences a deposed
 //! coordinator.
 //!
-//! Only [`LeaderHandle::sync`], [`LeaderHandle::read`], [`LeaderHandle::delete_below`] and
-//! [`LeaderHandle::verify_txn`] wait.
+//! Only [`LeaderHandle::sync`], [`LeaderHandle::read`], [`LeaderHandle::delete_below`],
+//! [`LeaderHandle::wait_for_repair`] and [`LeaderHandle::verify_txn`] wait.
 
 mod inherited;
 mod mirror;
@@ -26,11 +26,15 @@ use replica::ReplicaRole;
 
 pub use self::mirror::{MirrorWriteError, MirroredLog};
 use crate::partitions::durability;
+use crate::partitions::integrity::{WHOLE_LOG, are_valid_batches};
 use crate::partitions::partition::{self, LeaderAppendError, Partition, PartitionError, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::removal_facts;
 use crate::partitions::verify::{self, TxnParticipant};
 use crate::partitions::waiters::{Waiter, WakeOn};
+
+/// The interval at which a shard that did not load checks its log.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A handle to a partition's leadership, valid for one leader epoch.
 #[derive(Clone)]
@@ -121,9 +125,27 @@ impl LeaderHandle {
         &self.partition.name
     }
 
-    /// Records why the coordinator cannot load its shard in this leader epoch.
+    /// Records why the coordinator cannot load its shard in this leader epoch, and has the log verified.
     pub fn record_load_failure(&self, error: String) {
         self.partition.peek().faults.shard_error = Some((self.epoch, error));
+        self.plane.suspect_range(self.partition.key, WHOLE_LOG);
+    }
+
+    /// Returns a number that changes when batches are removed or replaced, or `None` while the log is damaged.
+    pub fn intact_revision(&self) -> Option<u64> {
+        self.partition.peek().log.as_ref().filter(|it| !it.is_damaged()).map(Log::revision)
+    }
+
+    /// Waits until a load that failed at an [`Self::intact_revision`] may succeed. Returns false if the epoch has ended.
+    pub async fn wait_for_repair(&self, failed: Option<u64>) -> bool {
+        while self.offsets().is_some() {
+            if self.intact_revision().is_some_and(|it| Some(it) != failed) {
+                self.partition.peek().faults.shard_error.take_if(|(epoch, _)| *epoch == self.epoch);
+                return true;
+            }
+            tokio::time::sleep(REPAIR_INTERVAL).await;
+        }
+        false
     }
 
     /// Returns the leader epoch of this handle.
@@ -288,10 +310,17 @@ impl LeaderHandle {
             state.used_at = Some(self.plane.options.clock.now());
             let (log, _) = state.as_leader_in(Some(self.epoch)).map_err(LeaderHandleError::NotLeader)?;
             let end = log.end_offset();
-            log.read(from, bytes_max, end, true).map_err(|error| LeaderHandleError::Log(error.into()))?
+            log.read(from, bytes_max, end, true).map_err(|error| {
+                self.plane.suspect_error(self.partition.key, &error);
+                LeaderHandleError::Log(error.into())
+            })?
         };
         let Some(slice) = slice else { return Ok(None) };
-        slice.read().map(Some).map_err(|source| {
+        let read = slice.read();
+        if !read.as_ref().is_ok_and(|bytes| are_valid_batches(bytes)) {
+            self.plane.suspect(self.partition.key, from);
+        }
+        read.map(Some).map_err(|source| {
             let path = self.partition.name.to_string().into();
             LeaderHandleError::Log(log::LogError::Io { action: "read", path, source }.into())
         })

@@ -537,6 +537,8 @@ impl PartitionState {
         let appended = match write(log, epoch) {
             Ok(appended) => appended,
             Err(error) => {
+                // The files of used logs are checked for their existence.
+                self.used_at = Some(now);
                 self.fail_if_poisoned();
                 return Err(error.into());
             }
@@ -600,7 +602,6 @@ impl PartitionState {
         allows_follower: bool,
     ) -> Result<LogReadResult, PartitionError> {
         self.used_at = Some(now);
-        self.faults.record_fetch(params.offset, self.replica.high_watermark());
         if self.settings.topic.remote.is_enabled {
             return self.read_tiered(now, params, allows_follower);
         }

@@ -20,6 +20,7 @@ use crate::deletion_gate::DeletionGate;
 use crate::options::DataPlaneOptions;
 use crate::partitions::batch_traces::BatchTracer;
 use crate::partitions::health::BrokerHealth;
+use crate::partitions::integrity_state::IntegrityState;
 use crate::partitions::isr_queue::IsrQueue;
 use crate::partitions::log_metrics::LogMetrics;
 use crate::partitions::moves::DirMoves;
@@ -78,6 +79,8 @@ pub struct PlaneState {
     pub progress: watch::Sender<ApplyProgress>,
     /// The broker's health.
     pub health: BrokerHealth,
+    /// The damage of logs, and their pending verifications.
+    pub integrity: IntegrityState,
     /// A permit for each sync that may hold files.
     pub sync_permits: Arc<Semaphore>,
     /// Segment files that fetch responses hold.
@@ -132,6 +135,7 @@ impl PlaneState {
             applied: watch::Sender::new(Offset::ZERO),
             progress: watch::Sender::default(),
             health: BrokerHealth::default(),
+            integrity: IntegrityState::default(),
             lent_files: LentFiles::new(disk::descriptors::lent_files_max()),
             stop: CancellationToken::new(),
             partitions: RwLock::default(),
@@ -176,6 +180,7 @@ impl PlaneState {
     pub fn remove(&self, key: PartitionKey) -> Option<Arc<Partition>> {
         let removed = self.partitions.write().unwrap_or_else(PoisonError::into_inner).remove(&key);
         self.set_damaged(key, false);
+        self.integrity.reported().remove(&key);
         removed.inspect(|partition| self.removed_traffic.add(&partition.name.topic, &partition.traffic))
     }
 

@@ -6,6 +6,7 @@
 //!
 //! The first read never blocks on disk IO, because its thread serves other connections. Data that may not be
 //! in memory is prefetched on a blocking thread before the next read.
+//! A consumer's prefetched batches are validated there too, as are those that any reader fetches repeatedly.
 
 mod cached_partition;
 mod context;
@@ -21,14 +22,14 @@ use std::time::Duration;
 
 use auth::RequestContext;
 use futures_util::{StreamExt, stream};
-use log::FileSlice;
+use log::{FileSlice, LogError};
 use model::{ErrorCode, NodeId, Offset};
 use net::{Chunk, HandlerResult, Reply};
 use tokio::time::Instant;
 use wire::messages::FetchRequest;
 
 use crate::partitions::batch_traces::FetchRecipient;
-use crate::partitions::partition::{LogReadResult, Partition, PartitionError, ReadParams};
+use crate::partitions::partition::{LogReadResult, Partition, PartitionError, PartitionState, ReadParams};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::removal_facts;
 use crate::partitions::traffic::TrafficCounter;
@@ -45,6 +46,8 @@ const WAIT_MAX: Duration = Duration::from_secs(3600);
 const COPY_BYTES_MAX: usize = 16 << 10;
 /// The number of partitions of one request that are read from disk at the same time.
 const PREFETCHES_MAX: usize = 8;
+/// The time that a consumer waits for the verification of invalid batches. It is below the usual request timeout.
+const VERIFY_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// Handles a request: at once if there is enough data, otherwise in the second stage of the response.
 pub async fn handle(
@@ -73,8 +76,8 @@ pub async fn handle(
     HandlerResult::Later(Box::pin(async move {
         let is_current = cold.is_empty();
         if !is_current {
-            let blocking = &fetch.plane.options.blocking;
-            let prefetch = |read: ColdRead| blocking.run(move || read.prefetch());
+            let (plane, is_consumer) = (&fetch.plane, fetch.reader.is_none());
+            let prefetch = |read: ColdRead| read.prefetch(plane.clone(), is_consumer);
             Box::pin(stream::iter(cold).for_each_concurrent(PREFETCHES_MAX, prefetch)).await;
         }
         poll(fetch, is_current, deadline).await
@@ -143,16 +146,28 @@ struct FetchAttempt {
     cold: Vec<ColdRead>,
 }
 
-/// A read whose data may not be in memory.
+/// A read whose data may not be in memory, or may be invalid.
 struct ColdRead {
     partition: Arc<Partition>,
     at: ReadParams,
+    is_repeated: bool,
 }
 
 impl ColdRead {
-    fn prefetch(&self) {
-        let ReadParams { offset, bytes_max, is_read_committed: only_stable, .. } = self.at;
-        self.partition.prefetch(|outline| outline.prefetch(offset, bytes_max, only_stable));
+    /// A follower validates batches itself, and must not wait because of one partition.
+    async fn prefetch(self, plane: Arc<PlaneState>, is_consumer: bool) {
+        let Self { partition, at, is_repeated } = self;
+        let key = partition.key;
+        let load = move || {
+            partition.prefetch(|outline| outline.prefetch(at.offset, at.bytes_max, at.is_read_committed));
+            (is_consumer || is_repeated) && partition.is_read_suspect(at.offset, at.bytes_max)
+        };
+        if plane.options.blocking.run(load).await {
+            plane.suspect(key, at.offset);
+            if is_consumer {
+                let _ = tokio::time::timeout(VERIFY_WAIT_MAX, plane.integrity.wait_until_verified(key)).await;
+            }
+        }
     }
 }
 
@@ -298,13 +313,18 @@ impl FetchContext {
         let at = ReadParams { bytes_max, at_least_one: is_empty, may_block, ..at };
         let now = self.plane.options.clock.now();
         let mut facts = Vec::new();
-        let (read, version, remote_start) = match self.reader {
+        let record_fetch = |state: &mut PartitionState, out: &LogReadResult| {
+            first && (out.is_cold || out.records.is_some()) && state.faults.record_fetch(at.offset, now)
+        };
+        let (read, version, remote_start, is_repeated) = match self.reader {
             None => {
                 let mut state = partition.peek();
                 if let Some(out) = self.preferred_replica_response(fetched, &at, &mut state) {
                     return PartitionRead::without_records(out);
                 }
-                (state.read_as_consumer(now, &at, self.reads_followers()), partition.version(), None)
+                let read = state.read_as_consumer(now, &at, self.reads_followers());
+                let is_repeated = read.as_ref().is_ok_and(|out| record_fetch(&mut state, out));
+                (read, partition.version(), None, is_repeated)
             }
             Some(reader) => {
                 // Only the first read updates the follower's position.
@@ -315,43 +335,57 @@ impl FetchContext {
                 let start = read.as_ref().ok().map(|(out, _)| out.log_start);
                 let remote_start =
                     start.filter(|_| at.log_start < start).and_then(|it| state.remote_start(it));
+                let is_repeated = read.as_ref().is_ok_and(|(out, _)| record_fetch(&mut state, out));
                 let version = partition.version();
                 drop(state);
                 let read = read.map(|(out, actions)| {
                     self.plane.run_actions(partition, actions);
                     out
                 });
-                (read, version, remote_start)
+                (read, version, remote_start, is_repeated)
             }
         };
         let mut result = match read {
             Ok(out) => {
                 let at_end = out.is_at_end.then_some(version);
-                let cold = out.is_cold.then(|| ColdRead { partition: partition.clone(), at });
+                let cold = (out.is_cold || is_repeated).then(|| ColdRead {
+                    partition: partition.clone(),
+                    at,
+                    is_repeated,
+                });
                 let available_bytes = out
                     .records
                     .as_ref()
                     .map_or(0, |slice| if slice.has_more { slice.len.max(bytes_max) } else { slice.len });
-                PartitionRead {
-                    out: self.data_response(fetched, out, remote_start),
-                    at_end,
-                    cold,
-                    available_bytes,
-                    is_transient: false,
-                }
+                let out = self.data_response(fetched, out, remote_start);
+                PartitionRead { out, at_end, cold, available_bytes, is_transient: false }
             }
-            Err(error) => {
-                if matches!(error, PartitionError::Log(_)) && error.code() == ErrorCode::KafkaStorageError {
-                    tracing::warn!(partition = %partition.name, error = %error, "cannot read the log for a fetch");
-                }
-                PartitionRead {
-                    is_transient: matches!(error, PartitionError::RemoteStorageUnavailable),
-                    ..failed(error.code())
-                }
-            }
+            Err(error) => self.failed_read(fetched, partition, at.offset, &error),
         };
         result.out.removal_facts = facts;
         result
+    }
+
+    fn failed_read(
+        &self,
+        fetched: &CachedPartition,
+        partition: &Partition,
+        offset: Offset,
+        error: &PartitionError,
+    ) -> PartitionRead {
+        let code = self.plane.handle_read_error(partition, offset, error);
+        let is_known = matches!(
+            error,
+            PartitionError::RemoteStorageUnavailable | PartitionError::Log(LogError::Damaged { .. })
+        );
+        if !is_known
+            && matches!(error, PartitionError::Log(_))
+            && error.code() == ErrorCode::KafkaStorageError
+        {
+            tracing::warn!(partition = %partition.name, %error, "cannot read the log for a fetch");
+        }
+        let is_transient = is_known && code == ErrorCode::KafkaStorageError;
+        PartitionRead { is_transient, ..PartitionRead::without_records(self.error_response(fetched, code)) }
     }
 
     fn data_response(
@@ -365,6 +399,9 @@ impl FetchContext {
             Ok(records) => records,
             Err(error) => {
                 tracing::warn!(topic = fetched.topic.name.as_str(), %error, "cannot read the log for a fetch");
+                if let (Ok(partition), Some(at)) = (&fetched.partition, fetched.params) {
+                    self.plane.suspect(partition.key, at.offset);
+                }
                 return self.error_response(fetched, ErrorCode::KafkaStorageError);
             }
         };

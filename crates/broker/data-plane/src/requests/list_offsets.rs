@@ -126,7 +126,7 @@ fn list(
                 if is_debugging && data.timestamp == LATEST {
                     return Ok(replica_log_end(&partition, data)?);
                 }
-                lookup(&partition, data, version, isolation, remote_results).inspect_err(|error| {
+                lookup(plane, &partition, data, version, isolation, remote_results).inspect_err(|error| {
                     if error.code() == ErrorCode::KafkaStorageError {
                         tracing::warn!(partition = %partition.name, %error, "cannot search the log for an offset");
                     }
@@ -181,6 +181,7 @@ fn replica_log_end(
 }
 
 fn lookup(
+    plane: &PlaneState,
     partition: &Partition,
     data: &ListOffsetsPartition,
     version: i16,
@@ -209,6 +210,10 @@ fn lookup(
     // offset than a consumer has already seen.
     let is_behind = isolation != Isolation::LogEnd && leader.high_watermark() < leader.epoch_start();
     let listed_at = |offset: Offset, epoch| ListedOffset { offset: Some(offset), timestamp: None, epoch };
+    let failed = |error| {
+        plane.suspect_error(partition.key, &error);
+        PartitionError::Log(error)
+    };
     match data.timestamp {
         LATEST if is_behind => Err(not_available(version)),
         LATEST => Ok(listed_at(visible, Some(leader.leader_epoch()))),
@@ -217,12 +222,12 @@ fn lookup(
             Ok(listed_at(start, log.epoch_at(start)))
         }
         MAX_TIMESTAMP => {
-            let hit = log.find_max_timestamp().map_err(PartitionError::from)?;
+            let hit = log.find_max_timestamp().map_err(failed)?;
             Ok(hit.filter(|hit| hit.offset < visible).map(from_search_result).unwrap_or_default())
         }
         LAST_TIERED | FIRST_TO_BE_TIERED => Ok(ListedOffset::default()),
         timestamp if timestamp >= 0 => {
-            let hit = log.find_timestamp(Timestamp::new(timestamp)).map_err(PartitionError::from)?;
+            let hit = log.find_timestamp(Timestamp::new(timestamp)).map_err(failed)?;
             match hit.filter(|hit| hit.offset < visible) {
                 Some(hit) => Ok(from_search_result(hit)),
                 None if is_behind => Err(not_available(version)),

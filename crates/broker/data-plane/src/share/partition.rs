@@ -30,6 +30,7 @@ use share_partition::{
 };
 use tokio::sync::oneshot;
 
+use crate::partitions::integrity::are_valid_batches;
 use crate::partitions::partition::{Partition, PartitionError, ReadParams};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::traffic::TrafficCounter;
@@ -283,6 +284,26 @@ impl SharePartitionRuntime {
         result.map_or(bytes_max, |result| result.records.map_or(0, |slice| slice.len))
     }
 
+    /// Reads a slice, and validates it if it comes from the disk. After a failure, the log is verified.
+    fn read_batches(
+        &self,
+        from: Offset,
+        slice: &log::FileSlice,
+        aborted: &[log::transactions::AbortedTxn],
+        is_cold: bool,
+    ) -> Option<ReadBatches> {
+        let read = match slice.read() {
+            Ok(bytes) if is_cold && !are_valid_batches(&bytes) => Err("a batch is corrupt".to_owned()),
+            Ok(bytes) => ReadBatches::new(from, Bytes::from(bytes), aborted).map_err(|it| it.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
+        if let Err(error) = &read {
+            tracing::warn!(partition = %self.partition.name, %error, "cannot read the log for a share group");
+            self.plane.suspect(self.partition.key, from);
+        }
+        read.ok()
+    }
+
     fn read_params(
         &self,
         offset: Offset,
@@ -356,6 +377,13 @@ impl SharePartitionRuntime {
                     continue;
                 }
                 Err(PartitionError::Log(LogError::OutOfRange { .. })) => return AcquireOutcome::Empty,
+                Err(error @ PartitionError::Log(_)) => {
+                    return AcquireOutcome::Failed(self.plane.handle_read_error(
+                        &self.partition,
+                        from,
+                        &error,
+                    ));
+                }
                 Err(error) => return AcquireOutcome::Failed(error_for_member(&error)),
             };
             log_start.into_iter().for_each(|start| serving.records.update_log_start(start));
@@ -367,16 +395,8 @@ impl SharePartitionRuntime {
                 }
                 Some(slice) => slice,
             };
-            let read = slice.read().map_err(|error| error.to_string());
-            let read = read.and_then(|bytes| {
-                ReadBatches::new(from, Bytes::from(bytes), &result.aborted).map_err(|error| error.to_string())
-            });
-            let batched = match read {
-                Ok(batched) => batched,
-                Err(error) => {
-                    tracing::warn!(partition = %self.partition.name, error, "cannot read the log for a share group");
-                    return AcquireOutcome::Failed(ErrorCode::KafkaStorageError);
-                }
+            let Some(batched) = self.read_batches(from, &slice, &result.aborted, may_block) else {
+                return AcquireOutcome::Failed(ErrorCode::KafkaStorageError);
             };
             let has_more = slice.has_more && bytes_max < limit;
             if has_more && !serving.records.is_satisfied_by(&params.request, &batched.read, limits) {

@@ -20,8 +20,9 @@ const REST_FIX: &str = "fix the problems above, and check again";
 const OBSERVATION_MAX_MS: i64 = 60_000;
 
 /// The code and the description of each kind of fault.
-const FAULTS: [(i8, &str, &str); 8] = [
+const FAULTS: [(i8, &str, &str); 9] = [
     (fault_kind::CORRUPT, "log-corrupt", "is corrupt"),
+    (fault_kind::REPLICAS_DIFFER, "replicas-differ", "differs from another intact replica"),
     (fault_kind::SEGMENT_MISSING, "segment-missing", "lacks a segment or its end"),
     (
         fault_kind::SUPERSEDED,
@@ -220,6 +221,10 @@ fn fault_fix(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Str
         (fault_kind::REMOTE_DIVERGED, _) => {
             "if you need those records, copy the segments out of the remote storage before retention deletes them. `kastle log dump` reads them".to_owned()
         }
+        (fault_kind::REPLICAS_DIFFER, _) => format!(
+            "keep both logs: each may have the only copy of some records. Copy {path} and the other replica to a safe \
+             place, and compare their segments with `kastle log dump`"
+        ),
         (fault_kind::TIERING_UNSET, _) => format!(
             "set the topic's retention.ms and retention.bytes again, and then run `kastle topics alter {topic} --set \
              remote.storage.enable=true`. If you disabled tiering on purpose, set it to false"

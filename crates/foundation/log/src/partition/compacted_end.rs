@@ -34,6 +34,11 @@ impl Log {
         Ok(())
     }
 
+    /// Writes the file of [`Log::tombstone_end`] again.
+    pub(super) fn store_tombstone_end(&mut self) -> Result<(), LogError> {
+        self.write_offset_file(TOMBSTONE_END_FILE, self.tombstone_end)
+    }
+
     pub(super) fn load_tombstone_end(&mut self, entries: &[DirEntry]) -> Result<(), LogError> {
         self.tombstone_end = self.read_offset_file(TOMBSTONE_END_FILE, entries)?;
         Ok(())

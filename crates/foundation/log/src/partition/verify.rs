@@ -1,6 +1,8 @@
 //! The log's part of verification: reports its damage, starts verifiers, and applies their results.
 
+use std::io;
 use std::ops::Range;
+use std::path::PathBuf;
 
 use model::Offset;
 
@@ -89,6 +91,43 @@ impl Log {
         Ok(if is_damaged { VerifyOutcome::Damaged } else { VerifyOutcome::Intact })
     }
 
+    /// Returns the path that must exist for appends to be durable: the active segment, or the directory if that is empty.
+    pub fn append_path(&self) -> PathBuf {
+        let active = self.active_segment();
+        if active.size > 0 { active.path(&self.dir) } else { self.dir.clone() }
+    }
+
+    /// Recreates the directory if it was removed, and records all segments as missing. The caller must have checked that
+    /// its log directory is still mounted.
+    pub fn recreate_missing_dir(&mut self) -> Result<(), LogError> {
+        self.check_not_poisoned()?;
+        let Some(parent) = self.dir.parent().filter(|_| self.is_dir_missing()) else { return Ok(()) };
+        self.disk.create_dir_all(&self.dir).map_err(LogError::io("create", &self.dir))?;
+        let synced = self.disk.sync_dir(parent).map_err(LogError::io("sync", parent));
+        (self.topic_id_unwritten, self.dir_unsynced) = (true, true);
+        self.epochs.mark_dirty();
+        for index in 0..self.segments.len() {
+            self.segments[index].close_file();
+            let damage = self.find_damage(index, self.segment_end(index))?;
+            self.set_damage(index, damage)?;
+        }
+        // The manifest comes first, so that no crash leaves a directory that looks like an empty log of the topic.
+        self.store_manifest()?;
+        self.segment_file(self.segments.len() - 1)?;
+        self.store_tombstone_end()?;
+        self.store_damage().and(synced)
+    }
+
+    /// Whether an operation failed because the directory was removed. That is damage, and no failure of the disk.
+    pub(super) fn lacks_dir(&self, error: &io::Error) -> bool {
+        error.kind() == io::ErrorKind::NotFound && self.is_dir_missing()
+    }
+
+    fn is_dir_missing(&self) -> bool {
+        matches!(self.disk.exists(&self.dir), Ok(false))
+            && self.dir.parent().is_some_and(|it| matches!(self.disk.exists(it), Ok(true)))
+    }
+
     /// Returns the digest of the batches whose last offset is in the range.
     pub fn digest(&mut self, offsets: Range<Offset>) -> Result<Digest, LogError> {
         self.check_in_range(offsets.start)?;
@@ -100,6 +139,14 @@ impl Log {
                 self.segments[index].summary.filter(|it| offsets.start <= it.base && it.end <= offsets.end)
             {
                 digest += whole.digest;
+                continue;
+            }
+            // A range often ends just before the log does, and then the rest is less to read.
+            if let Some(whole) = self.segments[index].summary.filter(|it| offsets.start <= it.base)
+                && whole.end.since(offsets.end) < offsets.end.since(whole.base)
+                && self.segments[index].damage.is_empty()
+            {
+                digest += Digest(whole.digest.0.wrapping_sub(self.digest(offsets.end..whole.end)?.0));
                 continue;
             }
             let mut cursor = self.cursor_from(index, |it| it.floor_by_offset(offsets.start))?;

@@ -143,7 +143,7 @@ fn sample<O: PrivateOperation>(request: O, response: O::Response) -> Sample {
 
 /// The topic of every sample is `t`, and its group is `g`.
 fn samples() -> Vec<Sample> {
-    [diagnosis(), statistics(), trash(), users_and_schemas(), mirrors()].concat()
+    [diagnosis(), integrity(), statistics(), trash(), users_and_schemas(), mirrors()].concat()
 }
 
 fn diagnosis() -> Vec<Sample> {
@@ -182,6 +182,24 @@ fn diagnosis() -> Vec<Sample> {
             RestoredTransactionStates { shards: vec![5], states: vec![1] },
         ),
         sample(DescribeBalancer {}, with!(BalancerStatus { copies: 3 })),
+    ]
+}
+
+fn integrity() -> Vec<Sample> {
+    let topic_id = Uuid::from_bytes([7; 16]);
+    let cursor = Some(VerifyCursor { topic_id, partition: 1, offset: 2 });
+    let replica = ReplicaIntegrity {
+        start_offset: 1,
+        compacted_end: 2,
+        high_watermark: 3,
+        is_verified: false,
+        damage: vec![DamagedRange { start: 1, end: 2, cause: "c".into() }],
+        repair: "r".into(),
+        digest: Some(RangeDigest { leader_epoch: 1, start: 2, end: 3, digest: 4 }),
+    };
+    vec![
+        sample(VerifyReplicas { topic_id, cursor }, with!(VerifyProgress { verified_bytes: 3 })),
+        sample(DescribeReplica { topic_id, partition: 1, start: 2, end: 3, verifies: true }, replica),
     ]
 }
 

@@ -8,6 +8,7 @@
 mod access;
 mod clocks;
 mod facts;
+mod integrity;
 mod log;
 mod mirrors;
 mod probe;

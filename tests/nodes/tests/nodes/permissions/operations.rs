@@ -83,7 +83,9 @@ fn expected(request: &AnyRequest) -> Alternatives {
         | R::ReadTopicGroups(_)
         | R::ListTrash(_)
         | R::CallRegistry(_) => &[&[]],
-        R::DescribeNode(_) | R::ProbeAddress(_) => &[DIAGNOSIS, &["ClusterAction Cluster"]],
+        R::DescribeNode(_) | R::ProbeAddress(_) | R::DescribeReplica(_) => {
+            &[DIAGNOSIS, &["ClusterAction Cluster"]]
+        }
         R::SearchAuditLog(_) | R::DescribeAuthorizer(_) | R::ValidateRecords(_) => &[DIAGNOSIS],
         R::ListMetadataLog(it) if it.topic.is_empty() => &[DIAGNOSIS],
         R::ReadMetadataLog(it) if it.topic.is_empty() => &[DIAGNOSIS],
@@ -91,7 +93,7 @@ fn expected(request: &AnyRequest) -> Alternatives {
         R::ReadLagHistory(_) | R::ReadCommitPositions(_) => &[&["Describe Group g"]],
         R::CheckRestart(_) | R::ReadNodeHistory(_) | R::DescribeBalancer(_) => &[&["Describe Cluster"]],
         R::ReadRecentLog(_) | R::DescribeMirrors(_) => &[&["DescribeConfigs Cluster"]],
-        R::VerifyMirror(_) | R::ChangeMirror(_) => &[&["Alter Cluster"]],
+        R::VerifyMirror(_) | R::ChangeMirror(_) | R::VerifyReplicas(_) => &[&["Alter Cluster"]],
         R::RestoreTopic(_)
         | R::RestoreRecords(_)
         | R::PlanTrashCopy(_)

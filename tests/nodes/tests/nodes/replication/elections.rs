@@ -261,7 +261,7 @@ fn replica_copies_the_values_again_that_it_compacted_in_favor_of_lost_records() 
 }
 
 #[test]
-fn reassignment_waits_while_the_leader_lacks_its_oldest_segment() {
+fn reassignment_waits_while_the_leader_lacks_an_oldest_segment_that_no_manifest_lists() {
     run(async {
         let mut cluster = Cluster::start_with(1, 3).await;
         let client = cluster.client(1).await;
@@ -273,6 +273,10 @@ fn reassignment_waits_while_the_leader_lacks_its_oldest_segment() {
         cluster.stop(3).await;
         cluster.stop(2).await;
         cluster.disk(2).remove_file(Path::new("/data/t-0/00000000000000000000.log")).expect("it exists");
+        cluster
+            .disk(2)
+            .remove_file(&Path::new("/data").join(log::integrity::prefixes::FILE_NAME))
+            .expect("it exists");
         start(&mut cluster, &[2, 3]).await;
         reassign(&client, "t", &[2, 1]).await;
         tokio::time::sleep(Duration::from_secs(90)).await;

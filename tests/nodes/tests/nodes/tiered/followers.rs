@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use disk::{Disk, OpenMode};
 use private_rpc::diagnosis::RecordFacts;
-use private_rpc::operations::{DescribeNode, ValidateRecords};
+use private_rpc::operations::DescribeNode;
 use tokio::time::{Instant, sleep};
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::{BrokerId, FetchRequest, ResponseKind};
 
-use super::faulty::{check_stalled, restart};
-use super::{CONFIGS, TIERED, start_tiered, wait_for_local_start, write};
-use crate::support::records::{batch, configure, create_on, delete_records, produce, wait_for_isr};
+use super::faulty::restart;
+use super::{CONFIGS, TIERED, read, start_tiered, wait_for_local_start, write};
+use crate::support::records::{batch, configure, create_on, delete_records, leader, produce, wait_for_isr};
 use crate::support::{Cluster, run, trash};
 
 /// Time for a follower's checks, with their retries.
@@ -23,8 +23,8 @@ async fn facts(cluster: &Cluster, node: i32) -> RecordFacts {
     facts.records.expect("it is a broker")
 }
 
-/// Enables tiering while node 2 leads without its second segment.
-async fn tier_with_gap(is_known: bool) -> Cluster {
+/// Enables tiering after node 2 has lost its second segment, and was made the leader.
+async fn tier_with_gap(is_listed: bool) -> Cluster {
     let (mut cluster, client, leader, _) = start_tiered(3, TIERED, &[CONFIGS[1]]).await;
     write(&leader, 0..20).await;
     cluster.stop(2).await;
@@ -33,14 +33,14 @@ async fn tier_with_gap(is_known: bool) -> Cluster {
     for file in files.iter().filter(|it| it.name.starts_with("00000000000000000003.")) {
         cluster.disk(2).remove_file(&dir.join(&file.name)).expect("it exists");
     }
+    if !is_listed {
+        cluster.disk(2).remove_file(&dir.join(log::integrity::MANIFEST_FILE)).expect("it exists");
+    }
     cluster.boot(2).await;
     cluster.ready(2).await;
     wait_for_isr(&client, "t", "3 [2, 3]").await;
     restart(&mut cluster, 3).await;
-    wait_for_isr(&client, "t", "2 [2, 3]").await;
-    if is_known {
-        cluster.client(2).await.invoke(ValidateRecords { timeout_ms: 5_000 }).await.expect("it validates");
-    }
+    sleep(SETTLE).await;
     for (key, value) in [CONFIGS[0], CONFIGS[2]] {
         configure(&client, 2, "t", key, value).await;
     }
@@ -49,13 +49,18 @@ async fn tier_with_gap(is_known: bool) -> Cluster {
 }
 
 #[test]
-fn a_follower_keeps_and_reports_the_records_that_an_upload_lacks() {
-    run(async {
-        let cluster = tier_with_gap(false).await;
-        let reported = facts(&cluster, 3).await.trash;
-        assert!(matches!(&reported[..], [it] if it.start_offset <= 3 && it.end_offset == 6), "{reported:?}");
-        cluster.stop_all().await;
-    });
+fn the_gap_of_a_leader_is_not_uploaded() {
+    for is_listed in [true, false] {
+        run(async {
+            let cluster = tier_with_gap(is_listed).await;
+            sleep(Duration::from_secs(60)).await;
+            let (node, id) = leader(&cluster.client(1).await, "t").await;
+            let client = cluster.client(node).await;
+            wait_for_local_start(&client, 12).await;
+            read(&client, id, 0, 20).await;
+            cluster.stop_all().await;
+        });
+    }
 }
 
 #[test]
@@ -74,16 +79,6 @@ fn purges_of_a_tiered_repartition_topic_leave_no_entry() {
             sleep(SETTLE).await;
             assert_eq!(trash::describe(&client).await, [""; 0]);
         }
-        cluster.stop_all().await;
-    });
-}
-
-#[test]
-fn a_leader_does_not_upload_across_a_known_gap() {
-    run(async {
-        let cluster = tier_with_gap(true).await;
-        check_stalled(&cluster, 2, "lacks records before offset 6").await;
-        assert_eq!(trash::describe(&cluster.client(1).await).await, [""; 0]);
         cluster.stop_all().await;
     });
 }

@@ -45,8 +45,8 @@ enum ShardLoadError<E> {
 }
 
 impl<H: CoordinatorShard> ShardRuntime<H> {
-    /// Returns the loaded shard, or `None` if loading fails. As in Kafka, the partition then has no
-    /// coordinator until the next leader change.
+    /// Returns the loaded shard, or `None` if loading fails. The partition then has no coordinator until its
+    /// log is repaired or its leader changes.
     pub(super) async fn load(&self) -> Option<H> {
         let started = Instant::now();
         let (partition, epoch) = (self.leader.name(), self.leader.epoch());
@@ -64,7 +64,7 @@ impl<H: CoordinatorShard> ShardRuntime<H> {
                 tracing::error!(
                     %partition, %epoch, %error,
                     "cannot load the coordinator shard; its groups or transactions are unavailable until \
-                     the partition's leader changes"
+                     the log is repaired or the partition's leader changes"
                 );
                 self.leader.record_load_failure(error.to_string());
                 None

@@ -362,8 +362,7 @@ fn a_failed_restore_into_a_new_topic_claims_no_later_records() {
 
 #[test]
 fn a_gap_within_a_copied_segment_is_not_a_missing_segment() {
-    for (is_deleted_topic, end_offset, is_reported) in [(false, 3, false), (false, 1, true), (true, 3, true)]
-    {
+    for (is_deleted_topic, end_offset) in [(false, 3), (true, 3)] {
         run(async {
             let mut harness = Harness::open(&disk(), true).await;
             let (topic, topic_id) = ("source".to_owned(), Uuid::from_u128(78));
@@ -390,7 +389,7 @@ fn a_gap_within_a_copied_segment_is_not_a_missing_segment() {
                 state.log.as_mut().expect("it has a log").append_as_follower(&bytes, now).expect("no fault");
             }
             harness.data.validate_records(Duration::from_secs(5)).await;
-            assert_eq!(crate::faults::may_lack_records(&partition.peek()), is_reported);
+            assert!(!crate::faults::may_lack_records(&partition.peek()));
             assert!(harness.data.stop().await);
         });
     }

@@ -20,6 +20,7 @@ use model::{AgreedTime, Offset};
 use removal::{Proposal, decide};
 use tokio::time::Instant;
 
+use crate::integrity::verify_unlisted;
 use crate::maintenance::cleaner::horizon::has_incomplete_copy;
 use crate::maintenance::cleaner::throttle::CleanerThrottle;
 use crate::maintenance::cleaner::{PassPlan, find_cleanable, has_current_metadata};
@@ -62,6 +63,11 @@ async fn run_pass(
     limits: CleanerLimits,
     throttle: &CleanerThrottle,
 ) -> PassOutcome {
+    // The pass itself compares the other segments with their digests.
+    if let Err(error) = verify_unlisted(plane, partition, plan.removal.end).await {
+        let is_obsolete = plane.stop.is_cancelled() || partition.revision().is_none();
+        return if is_obsolete { PassOutcome::Aborted } else { handle_log_error(partition, &error) };
+    }
     let (owner, time) = (partition.clone(), plane.options.clock.agreed());
     match plane.options.blocking.run(move || begin(&owner, plan, horizon, limits, time)).await {
         Ok(Some((cleaning, rules))) => run_steps(plane, partition, cleaning, rules, throttle).await,
@@ -130,7 +136,7 @@ async fn run_steps(
                 return outcome;
             }
             Err(error) => {
-                let outcome = handle_cleaning_error(partition, &cleaning, error);
+                let outcome = handle_cleaning_error(plane, partition, &cleaning, error);
                 blocking.run(move || cleaning.abort()).await;
                 return outcome;
             }
@@ -250,32 +256,37 @@ fn end(partition: &Partition, cleaning: &CleanerPass, report: CleanerStats) -> P
     PassOutcome::Cleaned { to: first_dirty }
 }
 
-fn handle_cleaning_error(partition: &Partition, cleaning: &CleanerPass, error: CleanerError) -> PassOutcome {
+fn handle_cleaning_error(
+    plane: &PlaneState,
+    partition: &Partition,
+    cleaning: &CleanerPass,
+    error: CleanerError,
+) -> PassOutcome {
     let mut state = partition.write();
     let is_unchanged = state.log.as_ref().is_some_and(|log| log.is_unchanged_since(cleaning));
     match error {
         // The log has changed since the pass began, so the error is obsolete.
         _ if !is_unchanged => PassOutcome::Aborted,
         _ if error.is_exhausted() => postpone(partition, &error),
-        CleanerError::SegmentDeleted(_) => PassOutcome::Aborted,
+        CleanerError::SegmentDeleted(path) => {
+            plane.suspect_file(partition.key, &path);
+            PassOutcome::Aborted
+        }
         CleanerError::DiskFull(path) => {
             let path = path.display();
             tracing::error!(partition = %partition.name, %path, "not enough disk space to compact a log; retrying in a minute");
             PassOutcome::OutOfResources
         }
-        CleanerError::Corrupt { .. } | CleanerError::Unreadable { .. } => {
+        CleanerError::Corrupt { .. } | CleanerError::Unreadable { .. } | CleanerError::Log(_) => {
             tracing::error!(
                 partition = %partition.name, %error,
-                "a log cannot be compacted and keeps growing; other logs are not affected. Retrying in an \
-                 hour; `kastle doctor` shows how to repair it"
+                "a log cannot be compacted and keeps growing; other logs are not affected. Retrying once its \
+                 damage is known, or in an hour; run `kastle doctor`"
             );
-            if let CleanerError::Corrupt { after, .. } = error {
-                state.faults.suspect = Some(after);
-            }
             state.record_uncleanable(&error);
             PassOutcome::Uncleanable
         }
-        CleanerError::Log(_) | CleanerError::Unwritable { .. } => {
+        CleanerError::Unwritable { .. } => {
             tracing::error!(partition = %partition.name, %error, "the disk failed during compaction");
             state.fail();
             PassOutcome::Uncleanable

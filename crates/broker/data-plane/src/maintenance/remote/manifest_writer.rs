@@ -121,12 +121,6 @@ pub enum TieringError {
     /// Batches in the local log are corrupt.
     #[error("{0}; another replica may have an intact copy: move the partition's leadership there")]
     Records(#[from] SegmentIndexError),
-    /// The local log has lost records.
-    #[error(
-        "the log lacks records before offset {0}; move the partition's leadership to an intact replica. If all replicas \
-         lack them, restart this broker to upload the rest"
-    )]
-    SegmentMissing(Offset),
     /// This broker is no longer the leader.
     #[error("another broker leads the partition")]
     NotLeader,
@@ -141,7 +135,7 @@ impl TieringError {
             Self::Fenced { .. } => StallCause::Fenced,
             Self::Disabled(_) => StallCause::Disabled,
             Self::Unstable(_) => StallCause::Unstable,
-            Self::Log(_) | Self::Records(_) | Self::SegmentMissing(_) => StallCause::LocalLog,
+            Self::Log(_) | Self::Records(_) => StallCause::LocalLog,
             Self::NotLeader => return None,
         })
     }
@@ -159,7 +153,7 @@ impl From<PartitionError> for TieringError {
 /// Writes the manifest for the leader of one partition in one epoch.
 pub struct ManifestWriter<'a> {
     /// The broker.
-    pub plane: &'a PlaneState,
+    pub plane: &'a Arc<PlaneState>,
     /// Its remote storage.
     pub remote_logs: &'a RemoteLogManager,
     /// The partition.

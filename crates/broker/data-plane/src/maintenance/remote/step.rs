@@ -8,11 +8,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use log::checkpoint::{self, CLEANER_OFFSET};
 use model::{AgreedTime, LeaderEpoch, Millis, Offset, Timestamp};
 use tiering::names::{ObjectName, SegmentId};
 use tiering::{Manifest, RemoteEpochs, SegmentIndexError, UploadPolicy};
 
+use crate::integrity::verify;
 use crate::maintenance::remote::manifest_writer::{ManifestWriter, TieringError};
 use crate::maintenance::remote::upload::{SegmentUpload, upload_segment};
 use crate::maintenance::remote::{follower, leader_epoch_of, local, location};
@@ -45,7 +45,8 @@ enum TieringAction {
     Verify(Offset),
     /// Advance the log start offset, and delete the remote segments that are due.
     Delete(Offset),
-    Upload(Box<SegmentUpload>, RemoteEpochs),
+    /// Verify and upload a range that was located at this revision of the log.
+    Upload(Box<SegmentUpload>, RemoteEpochs, u64),
 }
 
 /// Runs the next step of `partition`. `is_retry` tells whether the last one failed.
@@ -68,8 +69,18 @@ pub async fn run_step(
     if Box::pin(writer.prepare_restored()).await? {
         return Ok(StepOutcome::More);
     }
+    let suspect = |error: &TieringError| {
+        if let TieringError::Log(error) = error {
+            plane.suspect_error(partition.key, error);
+        }
+    };
     let (shared, owner) = (plane.clone(), partition.clone());
-    let next = plane.options.blocking.run(move || decide(&shared, &owner, epoch, has_expired)).await?;
+    let next = plane
+        .options
+        .blocking
+        .run(move || decide(&shared, &owner, epoch, has_expired))
+        .await
+        .inspect_err(suspect)?;
     if !matches!(next, TieringAction::Idle | TieringAction::LoadManifest) {
         if location::is_replaced(plane, remote_logs).await? {
             return Ok(StepOutcome::Idle);
@@ -82,9 +93,16 @@ pub async fn run_step(
         TieringAction::Idle => return Ok(StepOutcome::Idle),
         TieringAction::LoadManifest => writer.begin().await?,
         TieringAction::Commit(pending) => writer.commit(pending).await?,
-        TieringAction::Verify(from) => writer.verify(current(partition, epoch)?, from).await?,
+        TieringAction::Verify(from) => {
+            writer.verify(current(partition, epoch)?, from).await.inspect_err(suspect)?
+        }
         TieringAction::Delete(start) => delete(&writer, start).await?,
-        TieringAction::Upload(segment_upload, epochs) => {
+        TieringAction::Upload(segment_upload, epochs, revision) => {
+            verify(plane, partition, segment_upload.end.plus(-1)..segment_upload.end).await?;
+            if partition.revision() != Some(revision) {
+                // The next step fails at new damage, or locates the repaired segment.
+                return Ok(StepOutcome::More);
+            }
             match upload(&writer, *segment_upload, &epochs).await? {
                 Some(manifest) => writer.write(None, manifest).await?,
                 None => return Ok(StepOutcome::More),
@@ -202,36 +220,21 @@ fn decide(
     if !location::may_upload(plane)? {
         return Ok(TieringAction::Idle);
     }
-    if let Some(end) = repairable_gap(plane, partition, &state, &range) {
-        return Err(TieringError::SegmentMissing(end));
-    }
     let (log, _) = state.as_leader_in(Some(epoch))?;
     let extract = log.segment_data(range.clone())?;
     if let Some(end) = manifest.end().filter(|&end| extract.base < end) {
         // The remote log ends at a batch boundary, so this base offset is corrupt. No checksum covers it.
+        plane.suspect(partition.key, range.start);
         return Err(SegmentIndexError::Order { position: 0, actual: extract.base, end }.into());
     }
     let attempt = u64::try_from(stamp.get()).unwrap_or(0);
     let id = SegmentId { base: extract.base, epoch, attempt };
     let epochs = RemoteEpochs::new(extract.epochs.iter().copied());
-    Ok(TieringAction::Upload(Box::new(SegmentUpload { id, end: range.end, max_timestamp, extract }), epochs))
-}
-
-/// Returns the end of a known gap in `range`, if another replica may have its records and the disk has the space to wait.
-fn repairable_gap(
-    plane: &PlaneState,
-    partition: &Partition,
-    state: &PartitionState,
-    range: &Range<Offset>,
-) -> Option<Offset> {
-    let end = state.faults.gap_ends.iter().copied().find(|end| range.start < *end && *end <= range.end)?;
-    let cleaned = checkpoint::read(plane.dirs.disk.as_ref(), &plane.dirs.all[state.dir].0, CLEANER_OFFSET);
-    let is_legitimate = state.faults.was_compacted
-        || state.settings.mirror.is_some()
-        || cleaned.is_ok_and(|it| it.contains_key(&partition.name));
-    let (metadata, (topic, index)) = (plane.options.published.get(), partition.key);
-    let has_peer = metadata.image.partition(topic, index).is_some_and(|it| it.replicas.len() > 1);
-    (!is_legitimate && has_peer && !plane.dirs.space.is_nearly_full(state.dir)).then_some(end)
+    Ok(TieringAction::Upload(
+        Box::new(SegmentUpload { id, end: range.end, max_timestamp, extract }),
+        epochs,
+        log.revision(),
+    ))
 }
 
 /// Rolls the active segment once its records exceed local retention, because only inactive segments are
@@ -301,54 +304,4 @@ async fn clear(writer: &ManifestWriter<'_>, has_expired: bool) -> Result<StepOut
     partition.write().remote.mark_cleared(epoch, again, manifest);
     partition.waiters.wake();
     Ok(StepOutcome::Done)
-}
-
-#[cfg(test)]
-mod tests {
-    use log::checkpoint::{self, CLEANER_OFFSET};
-    use model::Offset;
-
-    use super::repairable_gap;
-    use crate::tests::{Harness, TOPIC, disk, partition, run, topic};
-
-    #[test]
-    fn a_gap_stalls_an_upload_only_if_it_can_be_repaired() {
-        for case in [
-            "repairable",
-            "earlier gap",
-            "one replica",
-            "compacted",
-            "cleaner checkpoint",
-            "full disk",
-            "huge reserve",
-        ] {
-            run(async {
-                let disk = disk();
-                let mut harness = Harness::open(&disk, true).await;
-                let replicas: &[i32] = if case == "one replica" { &[1] } else { &[1, 2] };
-                harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, replicas, 1)]).await;
-                let plane = &harness.data.plane;
-                let partition = plane.partitions().remove(0);
-                let (mut state, range) = (partition.write(), Offset::new(3)..Offset::new(6));
-                state.faults.gap_ends.insert(if case == "earlier gap" { range.start } else { range.end });
-                match case {
-                    "compacted" => state.faults.was_compacted = true,
-                    "cleaner checkpoint" => {
-                        let offsets = [(partition.name.clone(), range.end)].into();
-                        checkpoint::write(&disk, &plane.dirs.all[state.dir].0, CLEANER_OFFSET, &offsets)
-                            .expect("no fault");
-                    }
-                    "full disk" => plane.dirs.space.record_full(state.dir),
-                    "huge reserve" => {
-                        disk.set_capacity(Some(1 << 30));
-                        plane.dirs.space.set_reserve(1 << 40);
-                        plane.dirs.space.measure(&disk);
-                    }
-                    _ => {}
-                }
-                let expected = matches!(case, "repairable" | "huge reserve").then_some(range.end);
-                assert_eq!(repairable_gap(plane, &partition, &state, &range), expected, "{case}");
-            });
-        }
-    }
 }

@@ -188,7 +188,8 @@ fn process_partition(
             if error.is_full() {
                 plane.dirs.space.record_full(state.dir);
             }
-            if matches!(error, AppendError::Log(_)) {
+            if let AppendError::Log(error) = &error {
+                plane.suspect_error(position.partition.key, error);
                 state.fail_if_poisoned();
             } else {
                 state.fail_incoming(format!("the leader's log is corrupt: {error}"));
@@ -336,6 +337,7 @@ fn append(
         let now = plane.options.clock.now();
         let (time, first) = (plane.options.clock.agreed(), log.end_offset());
         let started = Instant::now();
+        state.used_at = Some(now);
         log.append_as_follower(records, time.stamp)?;
         plane.health.record_write(state.dir, started);
         // Only the uncommitted records that a member of the ISR fetches were just produced.
@@ -345,7 +347,6 @@ fn append(
             (first < end && settings.mirror.is_none() && plane.is_in_isr(partition)).then_some(first)
         });
         plane.dirs.space.record_append(state.dir, records.len());
-        state.used_at = Some(now);
         state.dirty_since.get_or_insert(now);
     }
     if let Some(start) = Offset::from_wire(data.log_start_offset) {

@@ -372,7 +372,7 @@ impl FutureLog {
         let state = self.partition.peek();
         let is_source_suspect = is_source_fault
             || self.plane.dirs.failed.contains(state.dir)
-            || (state.log.is_some() && !state.faults.corruptions.is_empty());
+            || state.log.as_ref().is_some_and(Log::is_damaged);
         drop(state);
         let removed = disk.exists(&self.path).and_then(|exists| match exists {
             true if is_source_suspect => retain_future(disk, trash, &self.partition.name, &self.path),

@@ -24,7 +24,11 @@ impl FetchContext {
         let log_start = state.log_start_offset();
         let (log, leader) = state.as_leader_in(params.current_epoch).ok()?;
         let versioned = self.plane.options.published.get();
-        let is_candidate = |node| is_in_rack(&versioned.image, node, &self.listener.name, rack);
+        let key = fetched.partition.as_ref().ok()?.key;
+        let is_candidate = |node| {
+            is_in_rack(&versioned.image, node, &self.listener.name, rack)
+                && !versioned.image.is_replica_damaged(key, node)
+        };
         if is_candidate(self.plane.options.node) {
             return None;
         }

@@ -116,6 +116,7 @@ fn fault(image: &Image, fault: data_plane::ReplicaFault) -> ReplicaFault {
         kind: match fault.kind {
             FaultKind::Offline => fault_kind::OFFLINE,
             FaultKind::Corrupt => fault_kind::CORRUPT,
+            FaultKind::ReplicasDiffer => fault_kind::REPLICAS_DIFFER,
             FaultKind::Uncleanable => fault_kind::UNCLEANABLE,
             FaultKind::ShardNotLoaded => fault_kind::SHARD_NOT_LOADED,
             FaultKind::RemoteUnreadable => fault_kind::REMOTE_UNREADABLE,

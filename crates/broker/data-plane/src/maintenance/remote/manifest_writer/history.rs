@@ -262,8 +262,9 @@ impl ManifestWriter<'_> {
                 continue;
             }
             let (positions, end) = (content.range(index), entry.end.min(segment.end));
-            let (partition, len) = (partition.clone(), (positions.end - positions.start) as usize);
-            let read = move || read_local(&partition, epoch, chunk.start..end, len);
+            let revision = partition.revision();
+            let (owner, len) = (partition.clone(), (positions.end - positions.start) as usize);
+            let read = move || read_local(&owner, epoch, chunk.start..end, len);
             let (from, local) = self.plane.options.blocking.run(read).await?;
             if local.is_empty() || content.is_intact(index, &local) {
                 continue;
@@ -274,6 +275,17 @@ impl ManifestWriter<'_> {
                     None => Some(from),
                 };
             if let Some(at) = difference {
+                // Local damage must not make an intact remote segment pass for another history.
+                Box::pin(crate::integrity::verify(self.plane, &partition, from..end)).await?;
+                if partition.revision() != revision {
+                    let source = io::Error::other("the log has changed or is damaged");
+                    return Err(LogError::Io {
+                        action: "compare",
+                        path: partition.name.to_string().into(),
+                        source,
+                    }
+                    .into());
+                }
                 return Ok(Some(at.min(offsets.end)));
             }
         }

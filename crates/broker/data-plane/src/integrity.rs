@@ -1,0 +1,20 @@
+//! Finds the damage of this broker's logs, and reports it to the controller.
+//!
+//! ```text
+//!   segments   runs the log's verifier over a range; all the others use it
+//!   monitor    verifies the ranges at which a read failed, and follows changes of damage
+//!   scrub      verifies all logs slowly
+//!   compare    compares intact replicas by their digests
+//!   requested  verifies for an operator's command
+//! ```
+
+mod compare;
+pub mod monitor;
+pub mod requested;
+pub mod scrub;
+mod segments;
+
+pub use segments::{verify, verify_unlisted};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,134 @@
+//! Compares intact replicas by the digest of a range. A difference is reported, and never repaired automatically.
+//!
+//! Each side narrows the range to offsets that are committed, verified, and above its start and its compacted part.
+//! Only ISR members in the same leader epoch compare, because others may have yet to truncate.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_link::{BrokerConnections, call_node};
+use log::integrity::Integrity;
+use model::{LeaderEpoch, NodeId, Offset};
+use private_rpc::operations::{DescribeReplica, RangeDigest};
+use replica::ReplicaRole;
+use tokio::time::{sleep, timeout};
+use wire::api::ListenerKind;
+
+use crate::integrity::segments::{segment_offsets, verify};
+use crate::partitions::integrity::WHOLE_LOG;
+use crate::partitions::partition::{Partition, PartitionState};
+use crate::partitions::plane::PlaneState;
+
+/// The peer may read two segments.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+/// The time for a truncation or a metadata change in progress, before a difference is confirmed.
+const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
+
+/// Returns a pool without connections.
+pub(super) fn connections(plane: &PlaneState) -> BrokerConnections {
+    let options = &plane.options;
+    let client_id = format!("kastle-{}-compares-replicas", options.node);
+    BrokerConnections::new(options.network.clone(), options.config.inter_broker_listener.clone(), client_id)
+}
+
+/// Compares a replica with the one from which it is known to differ, or else with its leader, and records the result.
+pub(super) async fn with_peer(
+    plane: &Arc<PlaneState>,
+    partition: &Arc<Partition>,
+    peers: &BrokerConnections,
+) {
+    let Some(peer) = choose_peer(plane, partition) else { return };
+    let mut compared = compare(plane, partition, (peers, peer), false).await;
+    if matches!(compared, Some((_, false))) {
+        sleep(CONFIRMATION_DELAY).await;
+        compared = compare(plane, partition, (peers, peer), true).await;
+    }
+    let Some((offsets, is_equal)) = compared else { return };
+    if !is_equal {
+        tracing::error!(
+            partition = %partition.name, %peer, from = %offsets.start, end = %offsets.end,
+            "intact replicas have different records at equal offsets; run `kastle doctor`"
+        );
+        plane.integrity.stats().differences += 1;
+    }
+    partition.peek().faults.difference = (!is_equal).then_some((peer, offsets));
+}
+
+/// Returns the digest of the first comparable part of `offsets`.
+///
+/// Whole segments have stored digests, but the two at the ends may be read. `verifies` rules out unknown damage in those.
+pub(super) async fn digest(
+    plane: &Arc<PlaneState>,
+    partition: &Arc<Partition>,
+    offsets: Range<Offset>,
+    verifies: bool,
+) -> Option<RangeDigest> {
+    let (epoch, offsets) = comparable(plane, partition, &partition.peek(), &offsets)?;
+    let revision = partition.revision();
+    if verifies {
+        verify(plane, partition, offsets.start..offsets.start.next()).await.ok()?;
+        verify(plane, partition, offsets.end.plus(-1)..offsets.end).await.ok()?;
+    }
+    let (mut reader, range) = (Box::new(partition.peek().log.as_ref()?.prefetcher()), offsets.clone());
+    let digest = plane.options.blocking.run(move || reader.digest(range)).await;
+    let digest = digest.inspect_err(|error| plane.suspect_error(partition.key, error)).ok()?;
+    let current = comparable(plane, partition, &partition.peek(), &offsets)?;
+    let (start, end) = (offsets.start.get(), offsets.end.get());
+    let digest = RangeDigest { leader_epoch: epoch.get(), start, end, digest: digest.0.cast_signed() };
+    (current == (epoch, offsets) && partition.revision() == revision).then_some(digest)
+}
+
+fn choose_peer(plane: &PlaneState, partition: &Partition) -> Option<NodeId> {
+    let (published, mut state) = (plane.options.published.get(), partition.peek());
+    let replicas = &published.image.partition(partition.key.0, partition.key.1)?.replicas;
+    state.faults.difference.take_if(|(peer, _)| !replicas.contains(peer));
+    match (&state.faults.difference, state.replica.role()) {
+        (Some((peer, _)), _) => Some(*peer),
+        (None, ReplicaRole::Follower(follower)) => Some(follower.leader()),
+        _ => None,
+    }
+}
+
+/// Returns the compared offsets, and whether they are equal. Kafka and earlier releases have no digests.
+async fn compare(
+    plane: &Arc<PlaneState>,
+    partition: &Arc<Partition>,
+    (peers, peer): (&BrokerConnections, NodeId),
+    verifies: bool,
+) -> Option<(Range<Offset>, bool)> {
+    let (_, offsets) = comparable(plane, partition, &partition.peek(), &WHOLE_LOG)?;
+    let ((topic_id, index), start, end) = (partition.key, offsets.start.get(), offsets.end.get());
+    let request = DescribeReplica { topic_id, partition: index.get(), start, end, verifies };
+    let sending = async {
+        let published = plane.options.published.get();
+        let connection = peers.connection(&published.image, peer).await.ok()?;
+        call_node(&connection, ListenerKind::Broker, request, REQUEST_TIMEOUT).await.ok()?.result.ok()?.digest
+    };
+    let theirs = timeout(REQUEST_TIMEOUT, Box::pin(sending)).await.ok()??;
+    let offsets = Offset::new(theirs.start)..Offset::new(theirs.end);
+    let ours = digest(plane, partition, offsets.clone(), verifies).await?;
+    Some((offsets, ours.matches(&theirs)?))
+}
+
+/// Returns the leader epoch, and the first part of `offsets` that must be equal on all ISR members in that epoch.
+fn comparable(
+    plane: &PlaneState,
+    partition: &Partition,
+    state: &PartitionState,
+    offsets: &Range<Offset>,
+) -> Option<(LeaderEpoch, Range<Offset>)> {
+    let (log, epoch, published) =
+        (state.log.as_ref()?, state.replica.leader_epoch()?, plane.options.published.get());
+    let registration = published.image.partition(partition.key.0, partition.key.1)?;
+    if registration.leader_epoch != epoch || !registration.isr.contains(&plane.options.node) {
+        return None;
+    }
+    let start = offsets.start.max(log.start_offset()).max(log.compacted_end());
+    let end = offsets.end.min(state.replica.high_watermark());
+    let is_verified = |it: &Range<Offset>| log.integrity(it.clone()) == Integrity::Verified;
+    let parts =
+        segment_offsets(log).map(|it| it.start.max(start)..it.end.min(end)).filter(|it| !it.is_empty());
+    let verified = parts.skip_while(|it| !is_verified(it)).take_while(is_verified);
+    Some((epoch, verified.reduce(|first, last| first.start..last.end)?))
+}

@@ -1,0 +1,139 @@
+//! Reports the damage of logs, and handles failed reads.
+//!
+//! A reader that fails only queues a suspicion. Only a verification records damage, so a read that races with a
+//! truncation or a removal causes no false alarm.
+
+use std::ops::Range;
+use std::path::Path;
+
+use log::{Log, LogError};
+use model::{ErrorCode, Offset};
+use records::batch::Batches;
+
+use crate::partitions::partition::{Partition, PartitionError, PartitionKey, PartitionState};
+use crate::partitions::plane::PlaneState;
+
+/// The offsets of any log.
+pub const WHOLE_LOG: Range<Offset> = Offset::ZERO..Offset::new(i64::MAX);
+/// Further suspicions are dropped. Their readers retry, and the scrub reads everything.
+const SUSPECTS_MAX: usize = 1_024;
+/// Limits the memory for the check of one read.
+const CHECKED_BYTES_MAX: usize = 16 << 20;
+
+impl PlaneState {
+    /// Logs and reports a change of a log's damage. Call it under the lock, after anything that may have caused one.
+    pub fn observe_damage(&self, partition: &Partition, state: &mut PartitionState) {
+        let Some(log) = &state.log else { return };
+        let damage = log.damage();
+        let earlier = if damage.is_empty() {
+            self.integrity.reported().remove(&partition.key)
+        } else {
+            self.integrity.reported().insert(partition.key, damage.clone())
+        };
+        let earlier = earlier.unwrap_or_default();
+        if earlier == damage {
+            return;
+        }
+        if let Some(new) =
+            damage.iter().find(|new| earlier.iter().all(|it| it.offsets.end != new.offsets.end))
+        {
+            tracing::error!(
+                partition = %partition.name, path = %new.path(log.dir()).display(), from = %new.offsets.start,
+                end = %new.offsets.end, cause = %new.cause, ranges = damage.len(),
+                "a log is damaged; `kastle doctor` shows the state of its repair"
+            );
+        } else if damage.is_empty() {
+            tracing::info!(partition = %partition.name, "a log is no longer damaged");
+        }
+        self.integrity.stats().detections += u64::from(earlier.is_empty());
+        self.set_damaged(partition.key, !damage.is_empty());
+        partition.waiters.wake();
+    }
+
+    /// Queues a verification of the segment that has `offset`. Does no IO.
+    pub fn suspect(&self, key: PartitionKey, offset: Offset) {
+        self.suspect_range(key, offset..Offset::new(offset.get().saturating_add(1)));
+    }
+
+    /// Queues a verification of the segments that have `offsets`.
+    pub fn suspect_range(&self, key: PartitionKey, offsets: Range<Offset>) {
+        self.integrity.suspects.send_if_modified(|queue| {
+            let suspect = (key, offsets);
+            let is_new = queue.len() < SUSPECTS_MAX && !queue.contains(&suspect);
+            queue.extend(is_new.then_some(suspect));
+            is_new
+        });
+    }
+
+    /// Queues a verification of the segment to which a file belongs, or of the first one for any other path.
+    pub fn suspect_file(&self, key: PartitionKey, path: &Path) {
+        let base = path.file_stem().and_then(|it| it.to_str()?.parse().ok());
+        self.suspect(key, base.map_or(Offset::ZERO, Offset::new));
+    }
+
+    /// Queues a verification if unknown damage can cause `error`.
+    pub fn suspect_error(&self, key: PartitionKey, error: &LogError) {
+        if let LogError::Corrupt { path, .. } | LogError::Io { path, .. } = error
+            && !error.is_exhausted()
+            && !error.is_full()
+        {
+            self.suspect_file(key, path);
+        }
+    }
+
+    /// Handles a failed read at `offset`, and returns the code for the reader. It is retriable while another copy of the
+    /// records may exist. Must not be called under the partition lock.
+    pub fn handle_read_error(
+        &self,
+        partition: &Partition,
+        offset: Offset,
+        error: &PartitionError,
+    ) -> ErrorCode {
+        let PartitionError::Log(error) = error else { return error.code() };
+        self.suspect_error(partition.key, error);
+        let offset = match error {
+            LogError::Damaged { offsets, .. } => offsets.start.max(offset),
+            LogError::Corrupt { .. } => offset,
+            _ => return error.code(),
+        };
+        let (published, (topic, index)) = (self.options.published.get(), partition.key);
+        let has_peer = published.image.partition(topic, index).is_none_or(|it| it.replicas.len() > 1);
+        let state = partition.peek();
+        let may_be_remote = state.settings.topic.remote.is_enabled
+            && state.loaded_manifest().is_none_or(|it| it.manifest.end() > Some(offset));
+        if (has_peer || may_be_remote) && !state.repair.has_no_intact_copy(offset) {
+            error.code()
+        } else {
+            ErrorCode::CorruptMessage
+        }
+    }
+}
+
+impl Partition {
+    /// Returns the log's [revision](Log::revision), unless it is offline.
+    pub fn revision(&self) -> Option<u64> {
+        self.peek().log.as_ref().map(Log::revision)
+    }
+
+    /// Whether a prefetched read shows signs of unknown damage. Blocks on the file system.
+    pub fn is_read_suspect(&self, offset: Offset, bytes_max: usize) -> bool {
+        let bytes_max = bytes_max.min(CHECKED_BYTES_MAX);
+        let read = self.peek().log.as_mut().map(|log| log.read(offset, bytes_max, log.end_offset(), true));
+        match read {
+            Some(Ok(Some(slice))) => !slice.read().is_ok_and(|bytes| are_valid_batches(&bytes)),
+            Some(Err(error @ (LogError::Corrupt { .. } | LogError::Io { .. }))) => !error.is_exhausted(),
+            _ => false,
+        }
+    }
+}
+
+/// Whether `bytes` are whole batches with valid CRCs and increasing offsets.
+pub fn are_valid_batches(bytes: &[u8]) -> bool {
+    let mut next = Offset::ZERO;
+    Batches::new(bytes).all(|batch| {
+        batch.is_ok_and(|it| {
+            it.check_crc().is_ok()
+                && std::mem::replace(&mut next, it.header.next_offset()) <= it.header.base_offset
+        })
+    })
+}

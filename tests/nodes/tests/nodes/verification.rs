@@ -1,0 +1,118 @@
+//! Brokers find damage and differences between replicas without a command.
+
+use std::path::Path;
+use std::time::Duration;
+
+use disk::{Disk, OpenMode, read_file};
+use log::integrity::MANIFEST_FILE;
+use private_rpc::diagnosis::fault_kind;
+use private_rpc::operations::DescribeNode;
+use tokio::time::sleep;
+use wire::messages::WireUuid;
+
+use crate::support::records::{
+    batch, create_on, delete_records, fetch, leader, leader_and_isr, produce, reassign, wait_for_isr,
+};
+use crate::support::{Cluster, run};
+
+const LOG: &str = "/data/t-0";
+const SECOND_SEGMENT: &str = "/data/t-0/00000000000000000001.log";
+
+/// Returns a cluster in which node 2 leads `t`, which has three segments with one record each.
+async fn start(replicas: &[i32], config: &'static str) -> (Cluster, WireUuid) {
+    let cluster = Cluster::start_configured(1, 3, config).await;
+    let client = cluster.client(2).await;
+    create_on(&client, "t", replicas, &[("internal.segment.bytes", "100"), ("retention.ms", "-1")]).await;
+    wait_for_isr(&client, "t", &format!("2 {replicas:?}")).await;
+    for offset in 0..3 {
+        assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(offset));
+    }
+    let (_, id) = leader(&client, "t").await;
+    (cluster, id)
+}
+
+async fn faults(cluster: &Cluster, node: i32) -> Vec<i8> {
+    let facts = cluster.client(node).await.invoke(DescribeNode {}).await.expect("the facts");
+    facts.records.expect("it is a broker").faults.iter().map(|it| it.kind).collect()
+}
+
+#[test]
+fn a_sole_replica_returns_corrupt_message_at_the_first_fetch_from_the_disk() {
+    // The magic, and a record.
+    for position in [16, 65] {
+        run(async {
+            let (mut cluster, id) = start(&[2], "").await;
+            cluster.stop(2).await;
+            cluster
+                .disk(2)
+                .flip(Path::new(LOG).join("00000000000000000000.log").as_path(), position, 1)
+                .expect("it exists");
+            cluster.boot(2).await;
+            cluster.ready(2).await;
+            let client = cluster.client(2).await;
+            wait_for_isr(&client, "t", "2 [2]").await;
+            assert_eq!(fetch(&client, id, 0, 0).await, "CORRUPT_MESSAGEhw=-1");
+            assert_eq!(fetch(&client, id, 1, 0).await, "@1 a hw=3");
+        });
+    }
+}
+
+#[test]
+fn a_read_error_is_retriable_while_another_replica_exists() {
+    run(async {
+        let (cluster, id) = start(&[2, 3], "").await;
+        cluster.disk(2).fail_reads(Path::new(SECOND_SEGMENT), 0..10).expect("it exists");
+        let client = cluster.client(2).await;
+        assert!(!fetch(&client, id, 1, 0).await.starts_with("CORRUPT_MESSAGE"));
+        sleep(Duration::from_secs(30)).await;
+        assert!(leader_and_isr(&client, "t").await.ends_with("[2, 3]"));
+        let (node, _) = leader(&client, "t").await;
+        assert_eq!(fetch(&cluster.client(node).await, id, 1, 0).await, "@1 a hw=3");
+    });
+}
+
+#[test]
+fn a_follower_that_rejects_a_batch_makes_the_leader_verify_it() {
+    run(async {
+        let (cluster, _) = start(&[2], "").await;
+        cluster.disk(2).flip(Path::new(SECOND_SEGMENT), 65, 1).expect("it exists");
+        reassign(&cluster.client(1).await, "t", &[2, 3]).await;
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(faults(&cluster, 2).await, [fault_kind::CORRUPT]);
+    });
+}
+
+#[test]
+fn a_partition_directory_that_is_removed_under_load_is_repaired() {
+    run(async {
+        let (cluster, _) = start(&[2, 3], "").await;
+        cluster.disk(3).remove_dir_all(Path::new(LOG)).expect("it exists");
+        let client = cluster.client(2).await;
+        assert_eq!(produce(&client, "t", 1, batch(&["b"], None)).await, Ok(3));
+        sleep(Duration::from_secs(60)).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        let read = |node| read_file(cluster.disk(node), Path::new(SECOND_SEGMENT), 100).expect("it exists");
+        assert_eq!(read(3), read(2));
+        assert!(faults(&cluster, 3).await.is_empty());
+    });
+}
+
+#[test]
+fn the_scrub_reports_intact_replicas_only_while_they_differ() {
+    run(async {
+        let (mut cluster, _) = start(&[2, 3], "log.scrub.interval.ms=1000\n").await;
+        sleep(Duration::from_secs(20)).await;
+        assert!(faults(&cluster, 3).await.is_empty());
+        cluster.stop(3).await;
+        // A valid batch of the same offset, length and epoch, which no manifest contradicts.
+        let file = cluster.disk(3).open(Path::new(SECOND_SEGMENT), OpenMode::ReadWrite).expect("it exists");
+        file.write_at(&batch(&["x"], None)[16..], 16).expect("no fault");
+        cluster.disk(3).remove_file(&Path::new(LOG).join(MANIFEST_FILE)).expect("it exists");
+        cluster.boot(3).await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(faults(&cluster, 3).await, [fault_kind::REPLICAS_DIFFER]);
+        assert_eq!(delete_records(&cluster.client(2).await, "t", 2, 5_000).await, "low 2");
+        sleep(Duration::from_secs(20)).await;
+        assert!(faults(&cluster, 3).await.is_empty());
+    });
+}
