@@ -8,6 +8,7 @@
 //!   requests      request handlers, one file per API
 //!   apply         applies metadata steps to partitions, as `apply-plan` decides
 //!   maintenance   periodic tasks: flush, retention, compaction, tiering
+//!   repair        repairs damaged logs from other replicas or the remote storage
 //!   replication   replica fetchers, ISR changes, moves between log directories
 //!   share         share partitions and share sessions
 //!   partitions    the hosted partitions, and the state that the modules above share
@@ -25,6 +26,7 @@ mod log_starts;
 mod maintenance;
 mod options;
 mod partitions;
+mod repair;
 mod replication;
 mod requests;
 mod reserve;
@@ -64,6 +66,7 @@ pub use crate::partitions::leader_handle::{
 pub use crate::partitions::log_metrics::{CleanerBacklog, CleanerInspection, LogMetricsInspection};
 use crate::partitions::plane::PlaneState;
 pub use crate::partitions::remote::{RemoteInspection, RemoteLogTotals};
+pub use crate::partitions::repair_status::RepairCounts;
 pub use crate::partitions::schema_validator::{SchemaError, SchemaValidator, UnvalidatedBatch};
 pub use crate::partitions::stalls::{Stall, StallCause};
 pub use crate::partitions::traffic::{TrafficByTopic, TrafficCounter, TrafficCounts};
@@ -75,6 +78,7 @@ pub use crate::partitions::txn_coordinator_client::{
 };
 pub use crate::partitions::verify::TxnParticipant;
 pub use crate::partitions::waiters::Waiter;
+pub use crate::repair::LossPlan;
 use crate::replication::fetchers::ReplicaFetcherManager;
 use crate::requests::fetch::FetchSessionCache;
 pub use crate::requests::hints::add_leader_hints;
@@ -189,6 +193,7 @@ impl DataPlane {
             "the log directory failure handler",
             maintenance::failed_dirs::run(plane.clone(), fetchers),
         );
+        plane.tasks.spawn("log repair", repair::run(plane.clone()));
         plane.tasks.spawn("the log directory mover", replication::moves::run(plane.clone()));
         plane.tasks.spawn("share partition maintenance", share::run(plane.clone(), shares));
         plane.tasks.spawn("the retry of restores", retry_restores(Arc::downgrade(&data), plane.clone()));

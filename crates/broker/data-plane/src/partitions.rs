@@ -20,6 +20,7 @@ pub mod progress;
 pub mod remote;
 pub mod removal_facts;
 pub mod removal_plan;
+pub mod repair_status;
 pub mod restore_claims;
 pub mod restore_progress;
 mod restored_leaders;

@@ -401,6 +401,7 @@ impl SettingsResolver {
         throttles.leader.set_rate(now, rate("leader.replication.throttled.rate"));
         throttles.follower.set_rate(now, rate("follower.replication.throttled.rate"));
         throttles.added.set_rate(now, rate("replica.move.max.bytes.per.second"));
+        throttles.repairs.set_rate(now, rate("replica.repair.max.bytes.per.second"));
         throttles.moves.set_rate(now, rate("replica.alter.log.dirs.io.max.bytes.per.second"));
         throttles.uploads.set_rate(now, rate("remote.log.manager.copy.max.bytes.per.second"));
         throttles.remote_reads.set_rate(now, rate("remote.log.manager.fetch.max.bytes.per.second"));

@@ -46,6 +46,8 @@ pub struct Throttles {
     pub follower: Throttle,
     /// Bytes fetched by replicas that are being added and are not in sync yet.
     pub added: Throttle,
+    /// Bytes written by repairs.
+    pub repairs: Throttle,
     /// Bytes copied between log directories.
     pub moves: Throttle,
     /// Bytes copied for the balancer's moves to this broker. It has a rate only while there are any.
@@ -64,6 +66,7 @@ impl Throttles {
             leader: new(),
             follower: new(),
             added: new(),
+            repairs: new(),
             moves: new(),
             balancer: new(),
             uploads: new(),

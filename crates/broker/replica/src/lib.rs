@@ -17,6 +17,7 @@
 mod assignment;
 mod follower;
 mod leader;
+pub mod repair;
 mod replica;
 
 pub use assignment::PartitionAssignment;

@@ -302,6 +302,7 @@ const OWN_KEYS: &[&str] = &[
     "schema.registry.listener.ssl.keystore.password",
     "ssl.crl.location",
     "replica.move.max.bytes.per.second",
+    "replica.repair.max.bytes.per.second",
 ];
 
 #[test]

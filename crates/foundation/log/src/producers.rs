@@ -185,6 +185,18 @@ impl ProducerStateManager {
         entry
     }
 
+    /// Forgets the open transactions whose batches are all below `start`. Returns whether there were any.
+    pub(crate) fn forget_transactions_below(&mut self, start: Offset) -> bool {
+        let count = self.ongoing_txns.len();
+        for entry in self.entries.values_mut().filter(|it| it.batches.iter().all(|it| it.last_offset < start))
+        {
+            if let Some(first) = entry.transaction_start.take_if(|first| *first < start) {
+                self.ongoing_txns.remove(&first);
+            }
+        }
+        self.ongoing_txns.len() < count
+    }
+
     fn merge_excess_txns(&mut self) {
         while self.unreplicated_txns.len() > UNCOMMITTED_MAX {
             let (Some((first, one)), Some((_, other))) =

@@ -1,9 +1,10 @@
 //! Stages the segments that replace damaged ones, from intact local batches and fetched ranges, without the log's lock.
 //!
-//! A staged segment must have the digest of the one that it replaces, which proves it exact. There are three exceptions:
+//! A staged segment must have the digest of the one that it replaces, which proves it exact. There are four exceptions:
 //! - An unverified segment has no digest. Its fetched batches must be contiguous, and agree with the leader epoch cache.
 //! - Replicas compact differently, so the compacted part may have to be replaced as a whole.
 //! - An accepted loss leaves a gap.
+//! - If damage remains, the fetched batches must also have the size of the damaged ones. The last repair checks the digest.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -17,6 +18,7 @@ use records::batch::{
     BatchError, BatchHeader, BatchRef, Batches, EndMarker, HEADER_BYTES, write_empty_batch,
 };
 
+use crate::damage::Damage;
 use crate::error::LogError;
 use crate::options::LogConfig;
 use crate::segment::{LogSegment, SegmentId, file_name};
@@ -43,7 +45,8 @@ pub enum RepairScope {
         /// The peer's `Log::tombstone_end`.
         tombstone_end: Offset,
     },
-    /// Like `Ranges`, and allows [`Repair::skip`].
+    /// Like `Ranges`, and allows [`Repair::skip`] and [`Repair::adopt_loss`]. Nothing proves the fetched batches, so
+    /// their source must be verified, and must have removed no tombstone or marker among them.
     AcceptLoss,
 }
 
@@ -67,6 +70,11 @@ pub enum RepairError {
     /// The copy is not known to have the batches that this log had.
     #[error("the fetched batches differ from those that the log had")]
     Differs,
+    /// A transaction without a marker would get the outcome of its producer's next one.
+    #[error(
+        "the lost range has too few offsets for the markers of the transactions that may have ended in it"
+    )]
+    TooManyTransactions,
     /// A fetched batch is corrupt.
     #[error(transparent)]
     Invalid(#[from] BatchError),
@@ -80,6 +88,8 @@ pub(crate) enum RepairPart {
     /// Bytes of the last replaced segment.
     Local(Range<u32>),
     Fetched(Range<Offset>),
+    /// Bytes of that segment that stay damaged.
+    Damaged(Range<u32>),
 }
 
 /// A transaction marker that must be written again if its range is lost.
@@ -101,6 +111,8 @@ pub struct Repair {
     pub(crate) size_bytes: u64,
     pub(crate) parts: VecDeque<RepairPart>,
     pub(crate) markers: Vec<LostMarker>,
+    /// The aborted and open transactions of the segment, if all outcomes are known. Only for an accepted loss.
+    pub(crate) uncommitted: Option<Vec<(ProducerId, Range<Offset>)>>,
     pub(crate) staged: Vec<LogSegment>,
     pub(crate) lost: Vec<Range<Offset>>,
     /// Whether a staged batch contradicts the leader epoch cache.
@@ -110,6 +122,8 @@ pub struct Repair {
     pub(crate) is_done: bool,
     /// Covers the last staged segment.
     pub(crate) check: SummaryCheck,
+    /// The damage that remains.
+    pub(crate) kept: Vec<Damage>,
     config: LogConfig,
     reader: Option<BlockReader>,
     file: Option<Arc<dyn DiskFile>>,
@@ -160,6 +174,8 @@ impl Repair {
             size_bytes: 0,
             parts: VecDeque::new(),
             markers: Vec::new(),
+            uncommitted: None,
+            kept: Vec::new(),
             staged: vec![LogSegment::new(base, 0)],
             lost: Vec::new(),
             changes_epochs: false,
@@ -182,12 +198,40 @@ impl Repair {
         self.size_bytes
     }
 
+    /// Leaves one range damaged, so that the others can be repaired without it. Call it before the first step, in
+    /// offset order.
+    pub fn keep(&mut self, damage: Damage) -> Result<(), RepairError> {
+        assert_eq!(self.scope, RepairScope::Ranges, "a repair keeps damage");
+        if self.omits_deleted {
+            return Err(RepairError::Differs);
+        }
+        let part = self
+            .parts
+            .iter_mut()
+            .find(|it| matches!(it, RepairPart::Fetched(offsets) if *offsets == damage.offsets));
+        *part.ok_or(RepairError::Stale)? = RepairPart::Damaged(damage.span.clone());
+        self.check.expected = None;
+        self.kept.push(damage);
+        Ok(())
+    }
+
+    /// Records a loss that another replica has accepted. That replica supplies the batches that replace the range.
+    pub fn adopt_loss(&mut self, offsets: Range<Offset>) {
+        assert_eq!(self.scope, RepairScope::AcceptLoss, "a repair adopts a loss");
+        self.check.expected = None;
+        self.lost.push(offsets);
+    }
+
     /// Copies about `bytes_max` bytes of local batches, unless fetched ones come next.
     pub fn step(&mut self, bytes_max: usize) -> Result<RepairStep, RepairError> {
         match self.parts.front() {
             Some(RepairPart::Fetched(offsets)) => Ok(RepairStep::Fetch(offsets.clone())),
             Some(RepairPart::Local(span)) => self.copy(span.clone(), bytes_max).map(RepairStep::Progress),
+            Some(RepairPart::Damaged(span)) => self.copy_damaged(span.clone()).map(RepairStep::Progress),
             None if self.is_done => Ok(RepairStep::Done),
+            None if !self.kept.is_empty() && self.check.actual.size != self.view.size => {
+                Err(RepairError::Differs)
+            }
             None if !self.check.has_passed() => Err(RepairError::Differs),
             None => {
                 self.close_segment(self.view.offsets.end)?;
@@ -231,9 +275,8 @@ impl Repair {
             {
                 return Err(RepairError::Differs);
             }
-            if header.is_control() {
-                self.markers
-                    .retain(|it| it.producer.get() != header.producer_id || !it.offsets.contains(&first));
+            if self.scope == RepairScope::AcceptLoss && header.is_transactional() && !header.is_control() {
+                self.expect_marker(&header);
             }
             self.append(&batch)?;
         }
@@ -259,13 +302,16 @@ impl Repair {
         let time = Timestamp::new(if is_all { 0 } else { -1 });
         let epochs = &self.view.epochs;
         let mut batches = BTreeMap::new();
+        self.markers.retain(|it| it.offsets.end > lost.start);
+        // Markers with a known offset choose first.
+        self.markers.sort_by_key(|it| it.offsets.end.since(it.offsets.start));
         for it in self.markers.extract_if(.., |it| it.offsets.start < lost.end) {
             let mut offsets =
                 (it.offsets.start.max(lost.start).get()..it.offsets.end.min(lost.end).get()).map(Offset::new);
-            if let Some(offset) = offsets.find(|it| !batches.contains_key(it)) {
-                let epoch = epochs.epoch_for_offset(offset).unwrap_or_default();
-                batches.insert(offset, it.marker.to_batch(it.producer, it.epoch, time, (offset, epoch)));
-            }
+            let offset =
+                offsets.find(|it| !batches.contains_key(it)).ok_or(RepairError::TooManyTransactions)?;
+            let epoch = epochs.epoch_for_offset(offset).unwrap_or_default();
+            batches.insert(offset, it.marker.to_batch(it.producer, it.epoch, time, (offset, epoch)));
         }
         // A new replica learns the start of an epoch from its first batch. Formats 0 and 1 have no epochs.
         for offset in epochs.starts().filter(|it| lost.contains(it)).chain([lost.end.plus(-1)]) {
@@ -282,6 +328,25 @@ impl Repair {
         Ok(())
     }
 
+    /// Notes that the transaction of a fetched batch needs a marker, if a lost range comes before its own.
+    fn expect_marker(&mut self, header: &BatchHeader) {
+        let (Some(producer), at) = (header.producer(), header.base_offset) else { return };
+        let is_listed = self
+            .uncommitted
+            .iter()
+            .flatten()
+            .any(|(id, offsets)| *id == producer.id && offsets.contains(&at));
+        if !is_listed && !self.markers.iter().any(|it| it.producer == producer.id && it.offsets.contains(&at))
+        {
+            self.markers.push(LostMarker {
+                offsets: at..self.view.offsets.end,
+                producer: producer.id,
+                epoch: producer.epoch,
+                marker: EndMarker { commit: self.uncommitted.is_some(), coordinator_epoch: 0 },
+            });
+        }
+    }
+
     fn needed(&self) -> Range<Offset> {
         let Some(RepairPart::Fetched(offsets)) = self.parts.front() else {
             panic!("the repair requested no batches")
@@ -290,7 +355,8 @@ impl Repair {
     }
 
     fn may_have_gaps(&self, end: Offset) -> bool {
-        end <= self.check.covered_end() || matches!(self.scope, RepairScope::Compacted { .. })
+        end <= self.check.covered_end()
+            || matches!(self.scope, RepairScope::Compacted { .. } | RepairScope::AcceptLoss)
     }
 
     fn advance(&mut self, remaining: Range<Offset>) {
@@ -327,6 +393,27 @@ impl Repair {
         Ok(u64::from(position - span.start))
     }
 
+    /// Copies damaged bytes to their old position, where a verification finds the same damage.
+    fn copy_damaged(&mut self, span: Range<u32>) -> Result<u64, RepairError> {
+        if self.check.actual.size != span.start {
+            return Err(RepairError::Differs);
+        }
+        let len = (span.end - span.start).min(WRITE_BYTES as u32);
+        let mut bytes = vec![0; len as usize];
+        // Unreadable bytes become zeros. The trash gets the old file.
+        let file = self.view.disk.open(&self.view.path(), OpenMode::Read);
+        let _ = file.and_then(|it| it.read_at(&mut bytes, span.start.into()));
+        self.unwritten.append(&mut bytes);
+        self.check.actual.size += len;
+        self.staged[0].size += len;
+        self.write(|_| Ok(()))?;
+        self.parts.pop_front();
+        if span.start + len < span.end {
+            self.parts.push_front(RepairPart::Damaged(span.start + len..span.end));
+        }
+        Ok(len.into())
+    }
+
     fn append(&mut self, batch: &BatchRef<'_>) -> Result<(), LogError> {
         let (header, current) = (&batch.header, self.check.actual);
         let is_compacted = matches!(self.scope, RepairScope::Compacted { .. });
@@ -339,6 +426,11 @@ impl Repair {
             self.close_segment(base)?;
             self.staged.push(LogSegment::new(base, 0));
             self.check = SummaryCheck::new(base, self.check.expected);
+        }
+        if header.is_control() {
+            self.markers.retain(|it| {
+                it.producer.get() != header.producer_id || !it.offsets.contains(&header.base_offset)
+            });
         }
         let cached = self.view.epochs.epoch_for_offset(header.last_offset());
         self.changes_epochs |= cached.is_some_and(|it| it != header.leader_epoch);

@@ -10,6 +10,7 @@
 mod declare;
 mod outcome;
 mod permission;
+mod repair;
 mod values;
 
 use auth::Operation::{Alter, ClusterAction, Delete, DescribeConfigs};
@@ -22,6 +23,7 @@ use self::Permission::{
 };
 pub use self::outcome::{OperationError, OperationReply, OperationResult, Rejection, Responder};
 pub use self::permission::Permission;
+pub use self::repair::{LossReport, RepairRange, RepairSourceRead};
 pub use self::values::{
     Authenticated, ClusterTime, Done, ImpersonatedUser, ListenerAuthentication, MirrorAction, RegistryEpoch,
     SecretText, Sender, TrashCopyReport,
@@ -134,6 +136,16 @@ operations! {
         118 CopyTrash { query: TrashQuery, partition: i32, start: i64 } -> TrashCopyReport, needs Restore(&query.topic);
         /// Checks that this broker can store `bytes` of such a copy without evicting trash entries.
         119 CheckCopySpace { query: TrashQuery, bytes: i64 } -> Done, needs Restore(&query.topic);
+        /// Returns the state of this broker's replica, in any role, and the first batches of `offsets`, which may be
+        /// empty. `verifies` has it verify their whole segment first.
+        124 ReadForRepair { topic_id: Uuid, partition: i32, offsets: RepairRange, verifies: bool } -> RepairSourceRead,
+            needs Cluster(ClusterAction);
+        /// Gives up the damaged records of which no copy exists. Unless `ranges` is empty, they must be exactly those.
+        125 AcceptLoss { topic: String, partition: i32, ranges: Vec<RepairRange>, is_dry_run: bool } -> LossReport,
+            needs Permission::Topic(Delete, topic);
+        /// Has this broker's replica skip ranges whose loss a user has accepted. Returns [`LossReport::pending`].
+        126 AcceptReplicaLoss { topic_id: Uuid, partition: i32, ranges: Vec<RepairRange> } -> String,
+            needs Cluster(ClusterAction);
     }
 
     /// The connection on which the request arrives, before it reads the next one.

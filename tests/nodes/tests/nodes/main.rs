@@ -39,6 +39,7 @@ mod pipelined_produce;
 mod quotas;
 mod records;
 mod removals;
+mod repairs;
 mod replication;
 mod restored_offsets;
 mod restored_partitions;

@@ -19,7 +19,7 @@ pub mod deleted_topics;
 mod download;
 mod follower;
 pub mod local;
-mod location;
+pub mod location;
 mod manifest_writer;
 mod presence;
 mod step;

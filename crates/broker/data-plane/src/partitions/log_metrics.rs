@@ -11,12 +11,19 @@ use metrics::{Counter, Histogram, HistogramSnapshot};
 use tokio::time::Instant;
 
 use crate::partitions::remote::RemoteInspection;
+use crate::partitions::repair_status::RepairCounts;
 
 /// The live metrics.
 #[derive(Debug, Default)]
 pub struct LogMetrics {
     /// The duration of syncs.
     pub syncs: Histogram,
+    /// See [`RepairCounts::completed`].
+    pub repairs: Counter,
+    /// See [`RepairCounts::failed`].
+    pub failed_repairs: Counter,
+    /// See [`RepairCounts::bytes_copied`].
+    pub repair_bytes: Counter,
     passes: Histogram,
     bytes_read: Counter,
     bytes_written: Counter,
@@ -60,6 +67,8 @@ pub struct CleanerInspection {
 pub struct LogMetricsInspection {
     /// The duration of log syncs.
     pub syncs: HistogramSnapshot,
+    /// The repairs of damaged logs.
+    pub repairs: RepairCounts,
     /// The duration of cleaner passes.
     pub passes: HistogramSnapshot,
     /// Bytes read by the cleaner.
@@ -93,6 +102,11 @@ impl LogMetrics {
     pub fn inspect(&self) -> LogMetricsInspection {
         LogMetricsInspection {
             syncs: self.syncs.snapshot(),
+            repairs: RepairCounts {
+                completed: self.repairs.get(),
+                failed: self.failed_repairs.get(),
+                bytes_copied: self.repair_bytes.get(),
+            },
             passes: self.passes.snapshot(),
             bytes_read: self.bytes_read.get(),
             bytes_written: self.bytes_written.get(),

@@ -29,6 +29,7 @@ use crate::partitions::faults::FaultState;
 use crate::partitions::incoming::IncomingCopy;
 use crate::partitions::remote::RemoteLog;
 use crate::partitions::removal_plan::RetentionPlan;
+use crate::partitions::repair_status::RepairStatus;
 use crate::partitions::restore_progress::RestoreProgress;
 use crate::partitions::traffic::Traffic;
 use crate::partitions::waiters::Waiters;
@@ -69,6 +70,8 @@ pub struct PartitionState {
     pub faults: FaultState,
     /// The retention that waits for a confirmation of the metadata.
     pub retention_plan: Option<RetentionPlan>,
+    /// The repair of its damage.
+    pub repair: RepairStatus,
     /// The index of its log directory.
     pub dir: usize,
     /// Receives failures of that directory.
@@ -343,6 +346,7 @@ impl PartitionState {
             dir,
             failed_dirs,
             retention_plan: None,
+            repair: RepairStatus::default(),
             purged: None,
             is_syncing,
             dirty_since,

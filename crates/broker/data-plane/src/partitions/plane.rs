@@ -28,6 +28,7 @@ use crate::partitions::partition::{
 };
 use crate::partitions::progress::ApplyProgress;
 use crate::partitions::remote::RemoteLogManager;
+use crate::partitions::repair_status::RepairQueue;
 use crate::partitions::schema_validator::SchemaValidator;
 use crate::partitions::stalls::Stalls;
 use crate::partitions::traffic::RemovedPartitionStats;
@@ -58,6 +59,8 @@ pub struct PlaneState {
     pub isr: IsrQueue,
     /// Pending moves between log directories.
     pub moves: DirMoves,
+    /// The damaged replicas.
+    pub repairs: RepairQueue,
     /// Traffic counters of removed partitions.
     pub removed_traffic: RemovedPartitionStats,
     /// Sync and compaction metrics.
@@ -125,6 +128,7 @@ impl PlaneState {
             throttles: Throttles::new(),
             isr: IsrQueue::default(),
             moves: DirMoves::default(),
+            repairs: RepairQueue::default(),
             removed_traffic: RemovedPartitionStats::default(),
             log_metrics: Arc::default(),
             remote_logs,
@@ -179,9 +183,10 @@ impl PlaneState {
         removed.inspect(|partition| self.removed_traffic.add(&partition.name.topic, &partition.traffic))
     }
 
-    /// Sets whether the heartbeats report a replica as damaged. It does no IO, and may run under the partition's lock.
+    /// Sets whether a replica is reported as damaged, and repaired. It does no IO, and may run under the partition's lock.
     pub fn set_damaged(&self, key: PartitionKey, is_damaged: bool) {
         self.options.broker.report_damage(key, is_damaged);
+        self.repairs.set_damaged(key, is_damaged);
     }
 
     /// Whether another replica of a partition could have been elected.

@@ -50,6 +50,22 @@ impl Log {
         Ok(RepairRead { path, offsets: offsets.start..end, batches })
     }
 
+    /// Whether a digest covers all damage of the segment that has offset `at`.
+    pub fn can_prove_repair(&self, at: Offset) -> bool {
+        let index = self.segment_index(at);
+        let covered_end =
+            self.expected_summary(index).filter(|it| it.size > 0).map_or(Offset::ZERO, |it| it.end);
+        self.segments[index]
+            .damage
+            .iter()
+            .all(|it| self.start_offset <= it.offsets.start && it.offsets.end <= covered_end)
+    }
+
+    /// Whether the transaction state includes the damaged batches.
+    pub fn knows_outcomes(&self) -> bool {
+        self.damage_in(self.start_offset..self.end_offset).all(|it| it.unstable_from.is_none())
+    }
+
     /// Starts to repair the damage at offset `at`. A log can have one repair at a time.
     pub fn begin_repair(&mut self, at: Offset, scope: RepairScope) -> Result<Repair, RepairError> {
         self.prepare_write()?;
@@ -96,6 +112,13 @@ impl Log {
             for number in 0..self.segments[last].damage.len() {
                 repair.markers.extend(self.lost_markers(last, number)?);
             }
+            let aborted = self.aborted_between(base, self.end_offset)?;
+            let aborted = aborted.iter().map(|it| (it.producer, it.first_offset..it.last_offset));
+            let open = self
+                .producers
+                .states()
+                .filter_map(|it| Some((it.id, it.transaction_start?..self.end_offset)));
+            repair.uncommitted = self.knows_outcomes().then(|| aborted.chain(open).collect());
         }
         Ok(repair)
     }
@@ -114,6 +137,10 @@ impl Log {
         if repair.omits_deleted {
             // A restore in place would leave a gap.
             self.detach_entries()?;
+        }
+        if !repair.kept.is_empty() {
+            repair.staged[0].summary = self.segments[range.start].summary;
+            repair.staged[0].damage.clone_from(&repair.kept);
         }
         let clearance = self.clear_damaged(range.clone(), disposal)?;
         let committed = self.commit_repair(&repair, range.clone());
@@ -141,7 +168,39 @@ impl Log {
         if repair.changes_epochs {
             self.rebuild_epochs(None)?;
         }
+        if repair.omits_deleted {
+            ignore_temporary(self.forget_deleted_transactions())?;
+        }
         Ok(self.store_damage()?)
+    }
+
+    /// Whether the producer state may lack a marker that is below the log start offset, where no repair reaches it.
+    pub(super) fn has_deleted_unknown_marker(&self) -> bool {
+        self.damage_in(self.segments[0].base_offset..self.start_offset)
+            .any(|it| it.offsets.end <= self.start_offset && it.unstable_from.is_some())
+    }
+
+    /// Ends the open transactions without a record from the log start offset on, also in the snapshots.
+    pub(super) fn forget_deleted_transactions(&mut self) -> Result<(), LogError> {
+        self.finish_replacement()?;
+        let (start, mut producers) = (self.start_offset, self.producers.clone());
+        if !producers.forget_transactions_below(start) {
+            return Ok(());
+        }
+        // After a restore in place, their records would count as committed.
+        self.detach_entries()?;
+        self.producers = producers;
+        let bases: Vec<Offset> = self.base_offsets().filter(|it| *it >= start).collect();
+        self.remove_snapshots(|it, _| it > start && bases.binary_search(&it).is_err())?;
+        for base in bases {
+            let (mut stored, at) = self.producers_at(base)?;
+            if at == base && stored.forget_transactions_below(start) {
+                self.remove_snapshots(|it, _| it == base)?;
+                self.dir_unsynced = true;
+                self.write_snapshot(base, &stored.encode())?;
+            }
+        }
+        Ok(())
     }
 
     /// Renames and removes the files of the swap in the manifest. It can be repeated.
@@ -236,7 +295,7 @@ impl Log {
         }
         parts.push(RepairPart::Local(position..segment.size));
         parts.retain(|part| match part {
-            RepairPart::Local(span) => !span.is_empty(),
+            RepairPart::Local(span) | RepairPart::Damaged(span) => !span.is_empty(),
             RepairPart::Fetched(offsets) => !offsets.is_empty(),
         });
         parts
@@ -333,13 +392,17 @@ impl Log {
         }
         manifest.generation = manifest.generation.wrapping_add(1);
         manifest.remove(&offsets);
+        if !repair.kept.is_empty() {
+            manifest.segments.extend(repair.view.expected.map(|it| (it.base, it)));
+            manifest.damage.extend(repair.kept.iter().cloned());
+        }
         manifest.segments.extend(repair.staged.iter().filter_map(|it| Some((it.base_offset, it.summary?))));
         manifest.lost.extend(repair.lost.iter().cloned());
         let staged: Vec<Offset> = repair.staged.iter().map(|it| it.base_offset).collect();
         let old = &self.segments[range];
         let obsolete = old.iter().map(|it| it.base_offset).filter(|it| !staged.contains(it)).collect();
-        let keeps_state =
-            repair.check.expected.is_some() && !old[0].damage.iter().any(Damage::affects_transactions);
+        let keeps_state = (repair.check.expected.is_some() || !repair.kept.is_empty())
+            && !old[0].damage.iter().any(Damage::affects_transactions);
         manifest.replacement = Some(Replacement {
             offsets: if keeps_state { Range::default() } else { offsets },
             staged,

@@ -36,7 +36,12 @@ impl Log {
         self.manifest.contents.start = disposal.reason().map(|it| (start, it.cause));
         self.record_outcomes();
         self.epochs.truncate_from_start(start);
-        self.delete_leading_segments()
+        let lacks_marker = self.has_deleted_unknown_marker();
+        self.delete_leading_segments()?;
+        if lacks_marker {
+            super::listing::ignore_temporary(self.forget_deleted_transactions())?;
+        }
+        Ok(())
     }
 
     /// Whether the log starts at 0 and its first batch at `end`, as after compaction or in a copy of a trash entry.

@@ -143,7 +143,7 @@ fn sample<O: PrivateOperation>(request: O, response: O::Response) -> Sample {
 
 /// The topic of every sample is `t`, and its group is `g`.
 fn samples() -> Vec<Sample> {
-    [diagnosis(), statistics(), trash(), users_and_schemas(), mirrors()].concat()
+    [diagnosis(), statistics(), trash(), repairs(), users_and_schemas(), mirrors()].concat()
 }
 
 fn diagnosis() -> Vec<Sample> {
@@ -216,6 +216,21 @@ fn trash() -> Vec<Sample> {
         sample(CheckCopySpace { query: query(), bytes: 2 }, Done {}),
         sample(CommitRestore { plan: plan() }, Done {}),
         sample(CommitPurge { query: query() }, Done {}),
+    ]
+}
+
+fn repairs() -> Vec<Sample> {
+    let (topic_id, range) = (Uuid::from_bytes([7; 16]), || RepairRange { start: 2, end: 3 });
+    vec![
+        sample(
+            ReadForRepair { topic_id, partition: 1, offsets: range(), verifies: true },
+            with!(RepairSourceRead { batches: vec![4] }),
+        ),
+        sample(
+            AcceptLoss { topic: "t".into(), partition: 1, ranges: vec![range()], is_dry_run: true },
+            LossReport { ranges: vec![range()], pending: "p".into() },
+        ),
+        sample(AcceptReplicaLoss { topic_id, partition: 1, ranges: vec![range()] }, "p".into()),
     ]
 }
 

@@ -14,6 +14,7 @@ pub enum Permission<'a> {
     /// Describe on the cluster, a topic or a group.
     Describe(Resource<'a>),
     Cluster(Operation),
+    Topic(Operation, &'a str),
     /// Read and Delete on the topic's old name. Read may have been granted after the deletion, and a restore moves the
     /// records to a name under which the principal may be able to purge them.
     Restore(&'a str),
@@ -70,7 +71,9 @@ impl Permission<'_> {
                 require(operation, Resource::CLUSTER, &format!("this needs {operation:?} on the cluster"))
             }
             Self::ClusterOrTopic(operation, _) if has_on_cluster(operation) => Ok(()),
-            Self::ClusterOrTopic(operation, name) => require_on_topic(operation, name),
+            Self::Topic(operation, name) | Self::ClusterOrTopic(operation, name) => {
+                require_on_topic(operation, name)
+            }
             Self::Restore(name) => {
                 require_on_topic(Operation::Read, name)?;
                 require_on_topic(Operation::Delete, name)

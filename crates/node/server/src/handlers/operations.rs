@@ -14,6 +14,7 @@ mod probe;
 mod recent_log;
 mod records;
 mod registry;
+mod repair;
 mod restored_retention;
 mod statistics;
 mod summary;

@@ -99,7 +99,10 @@ fn expected(request: &AnyRequest) -> Alternatives {
         | R::CheckCopySpace(_) => &[&["Read Topic t", "Delete Topic t"]],
         R::PurgeTrash(it) if it.query.topic.is_empty() => &[&["Delete Cluster"]],
         R::PurgeTrash(_) => &[&["Delete Cluster"], &["Delete Topic t"]],
+        R::AcceptLoss(_) => &[&["Delete Topic t"]],
         R::CheckSender(_)
+        | R::ReadForRepair(_)
+        | R::AcceptReplicaLoss(_)
         | R::ExchangeClocks(_)
         | R::ListLocalTrash(_)
         | R::ForwardRegistryWrite(_)

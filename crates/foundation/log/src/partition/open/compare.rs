@@ -242,6 +242,9 @@ impl Log {
         } else if self.segments.iter().all(|it| it.damage.is_empty()) {
             return Ok(());
         }
+        if self.has_deleted_unknown_marker() {
+            ignore_temporary(self.forget_deleted_transactions())?;
+        }
         self.store_damage()
     }
 

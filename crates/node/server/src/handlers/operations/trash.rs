@@ -13,9 +13,9 @@ use metadata::Image;
 use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
 use private_rpc::diagnosis::{RestorableTopic, RestorePlan, TrashEntry, TrashListing, TrashQuery};
 use private_rpc::operations::{
-    AnyRequest, CheckCopySpace, CommitPurge, CommitRestore, CopyTrash, Done, ListLocalTrash, ListTrash,
-    OperationError, OperationResult, PlanTrashCopy, PrivateOperation, PurgeTrash, Rejection, RestoreRecords,
-    RestoreTopic, TrashCopyReport,
+    AcceptLoss, AnyRequest, CheckCopySpace, CommitPurge, CommitRestore, CopyTrash, Done, ListLocalTrash,
+    ListTrash, OperationError, OperationResult, PlanTrashCopy, PrivateOperation, PurgeTrash, Rejection,
+    RestoreRecords, RestoreTopic, TrashCopyReport,
 };
 use quorum::migration::KASTLE_BROKER_FEATURE;
 use tokio::time::{Instant, timeout};
@@ -35,6 +35,8 @@ const METADATA_WAIT: Duration = Duration::from_secs(2);
 /// The time for which a purge waits until the running brokers have erased their entries, and its poll interval.
 const PURGE_WAIT: Duration = Duration::from_secs(10);
 const PURGE_POLL: Duration = Duration::from_millis(200);
+/// Bounds the audit entry of an accepted loss. The log of the broker has all ranges.
+const AUDITED_RANGES_MAX: usize = 100;
 const REMOTE_UNREADABLE: &str = "The remote storage cannot be read. If the deleted topic was tiered, repeat this later under another name (--as) for its older records.";
 const COPY_MEANWHILE: &str =
     "Until then, `kastle trash restore TOPIC` copies deleted records into a new topic.";
@@ -105,7 +107,7 @@ impl BrokerHandler for PurgeTrash {
     }
 }
 
-/// The audit entry of a restore or a purge, which is also written for a denied one. A dry run has none.
+/// The audit entry of a restore, a purge or an accepted loss, which is also written for a denied one. A dry run has none.
 pub(super) struct AuditedRequest {
     operation: &'static str,
     resource: String,
@@ -120,6 +122,7 @@ impl AuditedRequest {
             | AnyRequest::RestoreRecords(RestoreRecords { query }) => Self::restore(query, None),
             AnyRequest::CopyTrash(request) => Self::copy(request),
             AnyRequest::PurgeTrash(PurgeTrash { query }) => Self::purge(query),
+            AnyRequest::AcceptLoss(request) => Self::loss(request),
             _ => None,
         }
     }
@@ -127,6 +130,16 @@ impl AuditedRequest {
     pub(super) fn begin(self, context: &NodeContext, ctx: &RequestContext) -> PendingChange {
         let Self { operation, resource, detail } = self;
         PendingChange::named((&context.audit, &context.published), ctx, operation, resource, detail)
+    }
+
+    pub(super) fn loss(AcceptLoss { topic, partition, ranges, is_dry_run }: &AcceptLoss) -> Option<Self> {
+        let ranges: Vec<_> = ranges
+            .iter()
+            .take(AUDITED_RANGES_MAX)
+            .map(|it| format!("{}-{}", it.start, it.end.saturating_sub(1)))
+            .collect();
+        let detail = format!("partition={partition} offsets={}", ranges.join(","));
+        (!is_dry_run).then_some(Self { operation: "AcceptLoss", resource: format!("Topic:{topic}"), detail })
     }
 
     fn restore(query: &TrashQuery, plan: Option<&RestorePlan>) -> Option<Self> {

@@ -116,3 +116,38 @@ fn a_crash_during_compaction_is_no_damage() {
         assert!(completed);
     }
 }
+
+#[test]
+fn a_loss_without_an_offset_for_each_marker_is_rejected() {
+    let text = "8@0t: a=1, 9@0t: b=1, abort9, 9@1t: c=1, commit9, commit8";
+    let mut log = restart(&damaged(text, 2), RecoveryParams::default());
+    assert!(matches!(
+        repair(&mut log, &mut [], RepairScope::AcceptLoss),
+        Err(RepairError::TooManyTransactions)
+    ));
+    assert!(log.is_damaged());
+}
+
+#[test]
+fn a_fetched_transaction_with_a_lost_marker_is_aborted() {
+    let (disk, text) = (MemDisk::new(), "x=1, 9@0t: a=1, abort9, 9@1t: b=1, commit9");
+    let mut log = build(&disk, text, Codec::None);
+    inject(&disk, &mut log, 1, PAYLOAD);
+    inject(&disk, &mut log, 2, PAYLOAD);
+    assert_eq!(verify(&mut log), [(1, 3)]);
+    let mut log = restart(&log, RecoveryParams::default());
+    repair(&mut log, &mut [damaged(text, 2)], RepairScope::AcceptLoss).expect("accepted");
+    assert_eq!(aborted(&mut log), [(1, 2)]);
+}
+
+#[test]
+fn a_transaction_ends_when_the_log_start_passes_its_damaged_marker() {
+    for text in ["9@0t: a=1, commit9 / y=1 / z=1", "9@0t: a=1, commit9, y=1, z=1"] {
+        let (mut log, end) = (restart(&damaged(text, 1), RecoveryParams::default()), Offset::new(4));
+        let reason = removal::Reason::new(model::TrashCause::RecordsDeleted, "");
+        let disposal = removal::Proposal::Other { is_empty: false, reason: &reason }.disposal();
+        log.advance_start_offset(Offset::new(2), &disposal).expect("no fault");
+        assert_eq!(log.last_stable_offset(end), end);
+        assert_eq!(restart(&log, checkpoint(&log)).last_stable_offset(end), end);
+    }
+}

@@ -1,0 +1,290 @@
+//! Queries and reads the copies of a partition: Kastle's replicas, those of Kafka or release 0.4, and the remote storage.
+//!
+//! A pass uses one connection for each replica, so it never combines batches from before and after a restart unnoticed.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use cluster_link::{BrokerConnections, call_node};
+use futures_util::future::join_all;
+use metadata::Image;
+use model::{ErrorCode, NodeId, Offset};
+use net::Connection;
+use private_rpc::operations::{ReadForRepair, RepairRange};
+use records::batch::Batches;
+use replica::repair::{CopyState, PlannedRead, RepairSource, SourceId};
+use tiering::names::SegmentId;
+use tiering::{Manifest, RemoteSegmentIndex};
+use tokio::time::timeout;
+use wire::api::ListenerKind;
+use wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use wire::messages::{BrokerId, FetchRequest, ResponseKind, topic};
+
+use super::local::copy_state;
+use crate::maintenance::remote::location;
+use crate::partitions::partition::PartitionKey;
+use crate::partitions::plane::PlaneState;
+use crate::partitions::remote::PartitionObjects;
+
+/// The size of one read, unless its first batch is larger.
+pub const READ_BYTES: usize = 1 << 20;
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout of a read for which the source verifies a whole segment.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(180);
+/// The last version with topic names, which every supported release has.
+const FETCH_VERSION: i16 = 12;
+/// Kafka serves this replica ID in any role, and does not take it for a follower.
+const DEBUGGING_REPLICA_ID: i32 = -2;
+
+/// The copies of one partition.
+pub struct Sources {
+    /// Their last known states, in order of preference.
+    pub all: Vec<RepairSource>,
+    key: PartitionKey,
+    topic: String,
+    readers: BTreeMap<SourceId, SourceReader>,
+}
+
+enum SourceReader {
+    /// A replica, and the offsets that it last verified.
+    Replica(Arc<Connection>, Range<Offset>),
+    /// A replica without the private operation.
+    Fetch(Arc<Connection>),
+    Remote(Box<RemoteReader>),
+}
+
+struct RemoteReader {
+    objects: PartitionObjects,
+    manifest: Manifest,
+    /// The index of the last segment that was read.
+    index: Option<(SegmentId, RemoteSegmentIndex)>,
+}
+
+/// Whole batches, and the offset up to which they are complete.
+type FetchedBatches = (Bytes, Offset);
+
+pub fn connections(plane: &PlaneState) -> BrokerConnections {
+    let options = &plane.options;
+    let client_id = format!("kastle-{}-repairs", options.node);
+    BrokerConnections::new(options.network.clone(), options.config.inter_broker_listener.clone(), client_id)
+}
+
+impl Sources {
+    /// Queries the assigned replicas, apart from `except`, and the remote storage. Returns `None` for an unknown partition.
+    pub async fn query(
+        plane: &PlaneState,
+        connections: &BrokerConnections,
+        key: PartitionKey,
+        except: Option<NodeId>,
+    ) -> Option<Self> {
+        let published = plane.options.published.get();
+        let image: &Image = &published.image;
+        let (topic, partition) = (image.topic_by_id(key.0)?, image.partition(key.0, key.1)?);
+        let mut nodes: Vec<NodeId> =
+            partition.replicas.iter().copied().filter(|it| Some(*it) != except).collect();
+        nodes.sort_by_key(|it| !partition.isr.contains(it));
+        let mut ids: Vec<SourceId> = nodes.into_iter().map(SourceId::Broker).collect();
+        ids.extend(image.is_tiered(topic.name.as_str()).then_some(SourceId::Remote));
+        let query = |id: SourceId| async move {
+            let queried = match id {
+                SourceId::Broker(node) => {
+                    within(QUERY_TIMEOUT, Box::pin(query_replica(plane, connections, image, key, node))).await
+                }
+                SourceId::Remote => {
+                    within(QUERY_TIMEOUT, Box::pin(query_remote(plane, topic.remote_folder(), key))).await
+                }
+            };
+            (id, queried)
+        };
+        let (mut all, mut readers) = (Vec::new(), BTreeMap::new());
+        for (id, queried) in join_all(ids.into_iter().map(query)).await {
+            // The controller completes no removal while a remaining replica is damaged, so it would block a loss forever.
+            let is_removed = partition
+                .removing
+                .iter()
+                .any(|&node| id == SourceId::Broker(node) && image.broker(node).is_none_or(|it| it.fenced));
+            // The balancer's moves are no decision of a user.
+            if is_removed && partition.running_move().is_none() && queried.is_err() {
+                continue;
+            }
+            let state = queried.map(|(reader, state)| {
+                readers.insert(id, reader);
+                state
+            });
+            all.push(RepairSource { id, state });
+        }
+        Some(Self { all, key, topic: topic.name.as_str().to_owned(), readers })
+    }
+
+    /// Returns a replica that cannot report its state.
+    pub fn outdated(&self) -> Option<SourceId> {
+        self.readers.iter().find(|(_, it)| matches!(it, SourceReader::Fetch(_))).map(|(id, _)| *id)
+    }
+
+    /// Reads the first batches of `offsets`. Returns `None` if the source has failed or changed, which its state then shows.
+    pub async fn read(
+        &mut self,
+        planned: &PlannedRead,
+        offsets: Range<Offset>,
+        is_proven: bool,
+    ) -> Option<FetchedBatches> {
+        let (id, start) = (planned.source, offsets.start);
+        let read = match self.readers.get_mut(&id)? {
+            SourceReader::Replica(connection, verified) => {
+                let verifies = !is_proven && !verified.contains(&start);
+                let limit = if verifies { VERIFY_TIMEOUT } else { READ_TIMEOUT };
+                let reply =
+                    call_node(connection, ListenerKind::Broker, request(self.key, &offsets, verifies), limit)
+                        .await;
+                match reply.map_err(text).and_then(|it| it.result.map_err(text)) {
+                    Ok(read) => {
+                        if verifies {
+                            *verified = start..Offset::new(read.verified_end.max(0));
+                        }
+                        let (state, end) = (copy_state(&read), Offset::new(read.batches_end.max(0)));
+                        let has_changed = read.revision != planned.revision || !state.intact.contains(start);
+                        self.set_state(id, Ok(state));
+                        if has_changed && (!is_proven || end <= start) {
+                            return None;
+                        }
+                        Ok((Bytes::from(read.batches), end))
+                    }
+                    Err(reason) => Err(reason),
+                }
+            }
+            SourceReader::Fetch(connection) => fetch(connection, &self.topic, self.key, start).await,
+            SourceReader::Remote(reader) => within(READ_TIMEOUT, reader.read(start)).await,
+        };
+        let reason = match read {
+            Ok((batches, end)) if end > start => return Some((batches, end)),
+            Ok(_) => format!("it returned no valid batch at offset {start}"),
+            Err(reason) => reason,
+        };
+        self.set_state(id, Err(reason));
+        None
+    }
+
+    fn set_state(&mut self, id: SourceId, state: Result<CopyState, String>) {
+        if let Some(source) = self.all.iter_mut().find(|it| it.id == id) {
+            source.state = state;
+        }
+    }
+}
+
+impl RemoteReader {
+    async fn read(&mut self, start: Offset) -> io::Result<FetchedBatches> {
+        let segment = self.manifest.find(start).ok_or(io::ErrorKind::NotFound)?;
+        let index = match self.index.take() {
+            Some((id, index)) if id == segment.id => index,
+            _ => self.objects.segment_index(segment).await?,
+        };
+        let Some(number) = index.chunk_of(start) else { return Ok((Bytes::new(), segment.end)) };
+        let chunk = self.objects.chunk(segment, &index, number).await?;
+        self.index = Some((segment.id, index));
+        // The object may continue with diverged records.
+        Ok(valid_prefix(&chunk, segment.end))
+    }
+}
+
+async fn query_replica(
+    plane: &PlaneState,
+    connections: &BrokerConnections,
+    image: &Image,
+    key: PartitionKey,
+    node: NodeId,
+) -> Result<(SourceReader, CopyState), String> {
+    let connection = connections.connection(image, node).await.map_err(text)?;
+    let query = request(key, &Range::default(), false);
+    let reply = call_node(&connection, ListenerKind::Broker, query, QUERY_TIMEOUT).await.map_err(text)?;
+    let is_expected = reply.cluster_id == plane.options.cluster.as_str()
+        && reply.responder.is_some_and(|it| it.node_id == node.get());
+    match reply.result {
+        Ok(read) if is_expected => {
+            Ok((SourceReader::Replica(connection, Range::default()), copy_state(&read)))
+        }
+        Ok(_) => Err("another node has its address".to_owned()),
+        // It may have any offset, and none is confirmed, so only a repair with a digest reads it.
+        Err(error) if error.is_unsupported() => {
+            let intact = (Offset::ZERO..Offset::new(i64::MAX)).into();
+            Ok((SourceReader::Fetch(connection), CopyState { intact, ..CopyState::default() }))
+        }
+        Err(error) => Err(text(error)),
+    }
+}
+
+async fn query_remote(
+    plane: &PlaneState,
+    folder: String,
+    key: PartitionKey,
+) -> Result<(SourceReader, CopyState), String> {
+    let remote_logs = plane.remote_logs.as_ref().ok_or("tiered storage is not enabled on this broker")?;
+    // A wrong location is empty, which must not count as a loss.
+    location::verify(plane, remote_logs).await.map_err(text)?;
+    let objects = remote_logs.objects(&folder, key.1);
+    let manifest = objects.newest_manifest().await.map_err(text)?;
+    let state = CopyState {
+        intact: manifest.segments().iter().map(|it| it.base()..it.end).collect(),
+        confirmed_end: manifest.end().unwrap_or_default(),
+        ..CopyState::default()
+    };
+    Ok((SourceReader::Remote(Box::new(RemoteReader { objects, manifest, index: None })), state))
+}
+
+fn request((topic_id, index): PartitionKey, offsets: &Range<Offset>, verifies: bool) -> ReadForRepair {
+    ReadForRepair { topic_id, partition: index.get(), offsets: RepairRange::new(offsets), verifies }
+}
+
+async fn fetch(
+    connection: &Connection,
+    name: &str,
+    key: PartitionKey,
+    start: Offset,
+) -> Result<FetchedBatches, String> {
+    let partition = FetchPartition::default()
+        .with_partition(key.1.get())
+        .with_current_leader_epoch(-1)
+        .with_fetch_offset(start.get())
+        .with_partition_max_bytes(READ_BYTES as i32);
+    let request = FetchRequest::default()
+        .with_replica_id(BrokerId(DEBUGGING_REPLICA_ID))
+        .with_min_bytes(1)
+        .with_max_wait_ms(500)
+        .with_max_bytes(READ_BYTES as i32)
+        .with_session_epoch(-1)
+        .with_topics(vec![FetchTopic::default().with_topic(topic(name)).with_partitions(vec![partition])]);
+    let ResponseKind::Fetch(response) =
+        Box::pin(connection.send(FETCH_VERSION, request, READ_TIMEOUT)).await.map_err(text)?
+    else {
+        return Err("unexpected response type".to_owned());
+    };
+    let data = response.responses.into_iter().flat_map(|it| it.partitions).next().unwrap_or_default();
+    match ErrorCode::from_code(data.error_code) {
+        ErrorCode::None => Ok(valid_prefix(&data.records.unwrap_or_default(), Offset::new(i64::MAX))),
+        code => Err(text(code)),
+    }
+}
+
+/// Returns the leading batches that are whole, have a valid CRC, and are below `limit`.
+fn valid_prefix(bytes: &Bytes, limit: Offset) -> FetchedBatches {
+    let (len, end) = Batches::new(bytes)
+        .map_while(Result::ok)
+        .take_while(|it| it.check_crc().is_ok() && it.header.next_offset() <= limit)
+        .fold((0, Offset::ZERO), |(len, _), it| (len + it.header.size_bytes, it.header.next_offset()));
+    (bytes.slice(..len), end)
+}
+
+async fn within<T, E: ToString>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, E>>,
+) -> Result<T, String> {
+    timeout(limit, work).await.map_err(|_| format!("no response within {} s", limit.as_secs()))?.map_err(text)
+}
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}
