@@ -15,6 +15,7 @@ mod probe;
 mod recent_log;
 mod records;
 mod registry;
+mod repair;
 mod restored_retention;
 mod statistics;
 mod summary;
