@@ -615,14 +615,16 @@ impl PartitionState {
     }
 
     /// Reads for a follower, up to the log end offset. The follower's position is updated only if its log has
-    /// not diverged, and only if `updates_position`, so that a retried read does not update it twice.
+    /// not diverged, and only if `updates_position`, so that a retried read does not update it twice. The caller
+    /// must run `actions` even if the read fails.
     pub fn read_as_follower(
         &mut self,
         now: Millis,
         reader: FetchingFollower,
         params: &ReadParams,
         updates_position: bool,
-    ) -> Result<(LogReadResult, PartitionActions), PartitionError> {
+        actions: &mut PartitionActions,
+    ) -> Result<LogReadResult, PartitionError> {
         self.used_at = Some(now);
         let is_incomplete = self.lacks_oldest_records();
         let (log, leader) = self.as_leader_in(params.current_epoch)?;
@@ -646,7 +648,7 @@ impl PartitionState {
                 is_at_end,
                 is_cold,
             };
-            return Ok((result, PartitionActions::default()));
+            return Ok(result);
         }
         if is_incomplete && params.offset < log.start_offset() {
             // A copy of this log would pass for complete, and make the intact replicas delete their oldest records.
@@ -673,10 +675,10 @@ impl PartitionState {
             );
         }
         let (high_watermark, upper) = (leader.high_watermark(), log.end_offset());
-        let mut actions = PartitionActions::from_effects(effects);
+        *actions = PartitionActions::from_effects(effects);
         actions.wake |= has_start_changed;
         let log_start = log.recorded_start_offset();
-        Ok((LogReadResult { log_start, ..read(log, params, high_watermark, upper)? }, actions))
+        Ok(LogReadResult { log_start, ..read(log, params, high_watermark, upper)? })
     }
 
     /// Starts a sync of the records below `end`, unless they are synced or a sync is in progress.

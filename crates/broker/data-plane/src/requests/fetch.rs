@@ -29,7 +29,9 @@ use tokio::time::Instant;
 use wire::messages::FetchRequest;
 
 use crate::partitions::batch_traces::FetchRecipient;
-use crate::partitions::partition::{LogReadResult, Partition, PartitionError, PartitionState, ReadParams};
+use crate::partitions::partition::{
+    LogReadResult, Partition, PartitionActions, PartitionError, PartitionState, ReadParams,
+};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::removal_facts;
 use crate::partitions::traffic::TrafficCounter;
@@ -330,18 +332,16 @@ impl FetchContext {
                 // Only the first read updates the follower's position.
                 let mut state = if first { partition.write() } else { partition.peek() };
                 let reader = self.plane.restrict_degraded(reader, partition.key, &state);
-                let read = state.read_as_follower(now, reader, &at, first);
+                let mut actions = PartitionActions::default();
+                let read = state.read_as_follower(now, reader, &at, first, &mut actions);
                 facts = removal_facts::encode(&self.plane, partition, &state, &at);
-                let start = read.as_ref().ok().map(|(out, _)| out.log_start);
+                let start = read.as_ref().ok().map(|out| out.log_start);
                 let remote_start =
                     start.filter(|_| at.log_start < start).and_then(|it| state.remote_start(it));
-                let is_repeated = read.as_ref().is_ok_and(|(out, _)| record_fetch(&mut state, out));
+                let is_repeated = read.as_ref().is_ok_and(|out| record_fetch(&mut state, out));
                 let version = partition.version();
                 drop(state);
-                let read = read.map(|(out, actions)| {
-                    self.plane.run_actions(partition, actions);
-                    out
-                });
+                self.plane.run_actions(partition, actions);
                 (read, version, remote_start, is_repeated)
             }
         };
