@@ -375,7 +375,11 @@ impl Log {
         while count <= last && files.len() < SYNC_FILES_MAX {
             let segment = &self.segments[count];
             if count >= first && segment.size > 0 {
-                files.push(segment.file(disk, &self.dir)?);
+                match segment.file(disk, &self.dir) {
+                    // A removed file is damage, as it would be after this sync, and no failure of the disk.
+                    Err(error) if error.kind() == io::ErrorKind::NotFound && disk.exists(&self.dir)? => {}
+                    file => files.push(file?),
+                }
             }
             if (first..last).contains(&count) {
                 files.extend(segment.index_files(disk, &self.dir)?);
@@ -472,14 +476,14 @@ impl Log {
         self.finish_replacement()
     }
 
-    /// Runs `operation` and poisons the log if it fails, unless it only ran out of file descriptors.
+    /// Runs `operation` and poisons the log if it fails, unless it ran out of file descriptors or lost its directory.
     fn poison_on_error<T>(
         &mut self,
         operation: impl FnOnce(&mut Self) -> io::Result<T>,
         action: &'static str,
     ) -> Result<T, LogError> {
         operation(self).map_err(|source| {
-            self.poisoned |= !is_exhausted(&source);
+            self.poisoned |= !is_exhausted(&source) && !self.lacks_dir(&source);
             LogError::Io { action, path: self.dir.clone(), source }
         })
     }

@@ -385,7 +385,9 @@ impl PartitionState {
                 }
                 if let Err(error) = truncated {
                     tracing::error!(dir = %log.dir().display(), %error, "cannot truncate the log");
-                    if !error.is_exhausted() {
+                    // A removed directory is recreated if its log is in use.
+                    self.used_at = Some(now);
+                    if !error.is_exhausted() && !log.is_dir_missing() {
                         self.fail();
                         return (RoleTransition::Stop, PartitionActions::from_effects(effects));
                     } else if log.verified_end_offset() < log.end_offset() {

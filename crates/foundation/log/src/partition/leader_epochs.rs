@@ -173,7 +173,10 @@ impl Log {
         if self.poisoned || !self.epochs.is_persisted_below(self.recorded_start_offset()) {
             return Ok(());
         }
-        self.epochs.persist(self.disk.as_ref(), &self.dir)
+        match self.epochs.persist(self.disk.as_ref(), &self.dir) {
+            Err(error) if self.lacks_dir(&error) => Ok(()),
+            persisted => persisted,
+        }
     }
 
     /// Whether records are missing between the [recorded start](Self::recorded_start_offset) and the first segment.

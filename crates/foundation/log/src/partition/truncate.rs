@@ -180,7 +180,7 @@ impl Log {
         cleared.map_err(LogError::io("move records to the trash from", &self.dir))
     }
 
-    /// Makes a truncation durable. While file descriptors are exhausted, it stays pending and blocks writes.
+    /// Makes a truncation durable. Without file descriptors or the directory, it stays pending and blocks writes.
     pub(super) fn finish_truncation(&mut self) -> Result<(), LogError> {
         let Some(pending) = self.pending_truncation.take() else { return Ok(()) };
         let finished = match pending {
@@ -189,7 +189,7 @@ impl Log {
             }
             PendingTruncation::Restart => self.finish_restart(),
         };
-        if finished.as_ref().is_err_and(LogError::is_exhausted) {
+        if finished.as_ref().is_err_and(|it| it.is_exhausted() || self.is_dir_missing()) {
             self.pending_truncation = Some(pending);
         }
         self.check_segments();

@@ -123,7 +123,8 @@ impl Log {
         error.kind() == io::ErrorKind::NotFound && self.is_dir_missing()
     }
 
-    fn is_dir_missing(&self) -> bool {
+    /// Whether the directory was removed from its log directory. Blocks on the file system.
+    pub fn is_dir_missing(&self) -> bool {
         matches!(self.disk.exists(&self.dir), Ok(false))
             && self.dir.parent().is_some_and(|it| matches!(self.disk.exists(it), Ok(true)))
     }

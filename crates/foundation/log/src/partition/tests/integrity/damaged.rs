@@ -137,3 +137,25 @@ fn a_repair_above_the_log_start_leaves_no_gap_for_a_restore_in_place() {
     assert!(!trash.has(crate::trash::Entry::precedes_log));
     assert_eq!(restart(&log, checkpoint(&log)).start_reason(), Some(TrashCause::RecordsDeleted));
 }
+
+#[test]
+fn a_removed_active_segment_does_not_fail_a_sync() {
+    let disk = MemDisk::new();
+    let log = filled(&disk, SEGMENT_BYTES);
+    let mut log = restart(&log, checkpoint(&log));
+    disk.remove_file(&path(30)).expect("exists");
+    assert_eq!(verify(&mut log), [(30, 40)]);
+}
+
+#[test]
+fn a_truncation_in_a_removed_directory_completes_once_that_is_recreated() {
+    let disk = MemDisk::new();
+    let mut log = new_log(&disk, SEGMENT_BYTES);
+    append(&mut log, 2, 0).expect("no fault");
+    disk.remove_dir_all(Path::new(DIR)).expect("exists");
+    assert!(log.truncate_fully(Offset::new(8), &erase()).is_err() && !log.is_poisoned());
+    log.persist_start_offset().expect("the checkpoint of the other logs can follow");
+    log.recreate_missing_dir().expect("no fault");
+    append(&mut log, 2, 1).expect("no fault");
+    assert_eq!((verify(&mut log), log.end_offset().get()), (vec![], 10));
+}
