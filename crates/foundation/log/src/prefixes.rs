@@ -2,7 +2,8 @@
 //! log's last segment. One write covers all logs, and precedes that of the recovery points.
 //!
 //! Kafka and release 0.4 change logs without updating manifests. They also drop Kastle's line from the recovery point
-//! checkpoint, and a rollback removes this file. Either makes the next startup discard the directory's manifests.
+//! checkpoint, and a rollback removes this file. Release 0.4 rewrites the running marker even earlier. Each of these
+//! makes the next startup discard the directory's manifests.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,6 +13,7 @@ use disk::{Disk, is_full, write_atomically};
 use model::{PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use crate::checkpoint::{self, CheckpointOffsets, RECOVERY_POINT};
+use crate::dirs::RunningMarker;
 use crate::dirs::log_dir::{DirName, MANIFEST_FILE};
 use crate::manifest::{read_checksummed, with_checksum};
 use crate::summary::{Fields, SegmentSummary};
@@ -35,7 +37,8 @@ pub type SyncedPrefixes = BTreeMap<TopicPartition, SyncedPrefix>;
 /// its logs is opened, and before `recovery_points` are written again.
 pub fn load(disk: &dyn Disk, dir: &Path, recovery_points: &CheckpointOffsets) -> io::Result<SyncedPrefixes> {
     let (path, is_foreign) = (dir.join(FILE_NAME), checkpoint::has_foreign_recovery_points(disk, dir)?);
-    if !is_foreign && disk.exists(&path)? {
+    let has_foreign_marker = RunningMarker::is_foreign(disk, dir);
+    if !is_foreign && !has_foreign_marker && disk.exists(&path)? {
         return Ok(read_checksummed(disk, &path)?
             .unwrap_or_default()
             .lines()
@@ -46,6 +49,9 @@ pub fn load(disk: &dyn Disk, dir: &Path, recovery_points: &CheckpointOffsets) ->
     let mut marked = write(disk, dir, &encode(&SyncedPrefixes::new()));
     if is_foreign {
         marked = marked.and_then(|()| checkpoint::write(disk, dir, RECOVERY_POINT, recovery_points));
+    }
+    if has_foreign_marker {
+        marked = marked.and_then(|()| RunningMarker::adopt(disk, dir));
     }
     match marked {
         Err(error) if !is_full(&error) => Err(error),

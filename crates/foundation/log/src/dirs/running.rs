@@ -12,6 +12,8 @@
 //!
 //! A backup of a running broker has the same marker, but lacks the later records. So the marker also contains its own
 //! file ID, which a copy does not have.
+//!
+//! Its last line shows that the broker maintains manifests. Release 0.4 ignores that line, and drops it when it registers.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,7 +25,8 @@ use model::{BrokerEpoch, Timestamp};
 
 /// The file name of the marker.
 pub(super) const MARKER: &str = ".kastle_running";
-/// The marker has two short lines.
+const MANIFESTS_LINE: &str = "manifests\n";
+/// The marker has three short lines.
 const BYTES_MAX: u64 = 4 << 10;
 
 /// The running markers in a node's log directories.
@@ -50,7 +53,8 @@ impl RunningMarker {
         let mut epochs = self.dirs.iter().map(|dir| {
             let path = dir.join(MARKER);
             let text = read_file(self.disk.as_ref(), &path, BYTES_MAX).ok()?;
-            let mut lines = std::str::from_utf8(&text).ok()?.strip_suffix('\n')?.lines();
+            let text = text.strip_suffix(MANIFESTS_LINE.as_bytes()).unwrap_or(&text);
+            let mut lines = std::str::from_utf8(text).ok()?.strip_suffix('\n')?.lines();
             let (epoch, boot_id) = lines.next()?.split_once(' ')?;
             let epoch = BrokerEpoch::from_wire(epoch.parse().ok()?)?;
             match lines.next().zip(self.disk.file_id(&path)) {
@@ -88,6 +92,18 @@ impl RunningMarker {
         }
     }
 
+    /// Whether an earlier release wrote the marker in `dir`.
+    pub(crate) fn is_foreign(disk: &dyn Disk, dir: &Path) -> bool {
+        read_file(disk, &dir.join(MARKER), BYTES_MAX)
+            .is_ok_and(|it| it.ends_with(b"\n") && !it.ends_with(MANIFESTS_LINE.as_bytes()))
+    }
+
+    /// Notes in a foreign marker that the stale manifests of `dir` were discarded.
+    pub(crate) fn adopt(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        let file = disk.open(&dir.join(MARKER), OpenMode::WriteExisting)?;
+        file.write_at(MANIFESTS_LINE.as_bytes(), file.len()?)
+    }
+
     /// Removes the markers for the rest of this run, because a disk failed and written data may be lost.
     pub fn disable(&self) {
         self.is_disabled.store(true, Ordering::Relaxed);
@@ -113,7 +129,7 @@ impl RunningMarker {
         let file = self.disk.open(path, OpenMode::ReadWrite)?;
         file.truncate(0)?;
         let file_id = self.disk.file_id(path).map(|id| format!("\n{id}")).unwrap_or_default();
-        file.write_at(format!("{epoch} {boot_id}{file_id}\n").as_bytes(), 0)
+        file.write_at(format!("{epoch} {boot_id}{file_id}\n{MANIFESTS_LINE}").as_bytes(), 0)
     }
 }
 

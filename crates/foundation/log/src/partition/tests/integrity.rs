@@ -291,6 +291,26 @@ fn manifests_are_discarded_after_another_broker_has_written_the_recovery_points(
 }
 
 #[test]
+fn manifests_are_discarded_once_after_an_earlier_release_has_registered() {
+    let (disk, dir) = (MemDisk::new(), Path::new("/data"));
+    let manifest = filled(&disk, SEGMENT_BYTES).dir.join(MANIFEST_FILE);
+    let marker =
+        crate::dirs::RunningMarker::new(Arc::new(disk.clone()), vec![dir.into()], Some("boot".into()));
+    let is_retained = || {
+        crate::prefixes::load(&disk, dir, &[].into()).expect("no fault");
+        disk.exists(&manifest).expect("no fault")
+    };
+    crate::prefixes::write(&disk, dir, "").expect("no fault");
+    marker.write_all(model::BrokerEpoch::new(7));
+    assert!(is_retained());
+    disk::write_atomically(&disk, &dir.join(".kastle_running"), b"8 boot\n").expect("no fault");
+    assert!(!is_retained());
+    disk::write_atomically(&disk, &manifest, b"").expect("no fault");
+    assert!(is_retained());
+    assert_eq!(marker.last_epoch(), Some(model::BrokerEpoch::new(8)));
+}
+
+#[test]
 fn a_batch_in_a_record_value_is_not_taken_for_one_of_the_log() {
     let disk = MemDisk::new();
     let mut log = new_log(&disk, 1 << 20);
