@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use cluster_link::BrokerConnections;
 use model::Offset;
-use replica::repair::{RepairPlan, ranges_with, without_copy};
+use replica::repair::{DamagedSegment, OffsetSet, RepairMethod, RepairPlan, ranges_with, without_copy};
 use tokio::time::Instant;
 
 use self::attempt::AttemptError;
@@ -105,7 +105,8 @@ impl RepairTask {
                 local.verify(offsets.start).await?;
                 is_verified = true;
             } else {
-                let plan = plan?;
+                let plan =
+                    plan.inspect_err(|_| self.reject_impossible_loss(local, &segment.state, sources))?;
                 match Box::pin(attempt::run(local, sources, &segment.state, &plan)).await {
                     Ok(()) | Err(AttemptError::SourceChanged) => {}
                     Err(AttemptError::Stale) => break,
@@ -124,6 +125,26 @@ impl RepairTask {
             }
         }
         Err("the log or a source changed during the repair; retrying".to_owned())
+    }
+
+    /// Ends the acceptance of a loss in a segment without a plan, unless it only has to wait.
+    fn reject_impossible_loss(&self, local: &LocalReplica, segment: &DamagedSegment, sources: &Sources) {
+        if !segment.accepted.overlaps(&segment.offsets) {
+            return;
+        }
+        let mut plans = segment.plans(&sources.all);
+        plans.retain(|it| matches!(it.method, RepairMethod::Loss { .. }));
+        let rejected =
+            self.rejected.iter().find(|it| it.key == local.partition.key && plans.contains(&it.plan));
+        let Some(reason) = rejected.map(|it| it.reason.clone()).or_else(|| segment.loss_error(&sources.all))
+        else {
+            return;
+        };
+        tracing::warn!(partition = %local.partition.name, %reason, "rejected the acceptance of a loss");
+        let mut state = local.partition.peek();
+        let progress = state.repair.progress();
+        progress.accepted = progress.accepted.difference(&OffsetSet::from(segment.offsets.clone()));
+        progress.loss_error = Some(reason);
     }
 
     /// Returns the first plan that was not rejected, or the reason for a wait.

@@ -150,6 +150,17 @@ impl DamagedSegment {
         }
     }
 
+    /// Returns the reason why no wait makes the acceptance of a loss possible.
+    pub fn loss_error(&self, sources: &[RepairSource]) -> Option<String> {
+        let damage = self.damage();
+        let copied = damage.difference(&without_copy(&damage, sources).ok()?);
+        let (_, unusable) =
+            assign(&copied, &available(sources), |it| it.tombstone_end..Offset::new(i64::MAX));
+        (!unusable.is_empty()).then(|| {
+            format!("offsets {unusable} exist only on replicas that have removed tombstones, so a copy could revive deleted keys")
+        })
+    }
+
     fn replace_compacted(
         &self,
         (source, peer): Available<'_>,

@@ -12,7 +12,9 @@ use records::batch::Batches;
 use wire::messages::{WireUuid, from_wire_uuid};
 
 use crate::support::content::{KeyValue, RecordWriter, latest_values, read_committed};
-use crate::support::records::{configure, create_on, leader, leader_and_isr, reassign, wait_for_isr};
+use crate::support::records::{
+    configure, create_on, delete_records, leader, leader_and_isr, reassign, wait_for_isr,
+};
 use crate::support::{Cluster, run, trash};
 use crate::tiered::TIERED;
 
@@ -115,6 +117,39 @@ fn a_missing_segment_comes_from_a_replica_that_has_compacted_it() {
         );
         assert!(site.cluster.node(3).log_work().repairs.completed > 0);
     });
+}
+
+#[test]
+fn a_stalled_copy_revives_no_key_if_its_source_compacts_or_deletes_records_meanwhile() {
+    for start in [0, 7] {
+        run(async {
+            let configs = [
+                ("cleanup.policy", "compact,delete"),
+                ("retention.ms", "-1"),
+                ("min.cleanable.dirty.ratio", "0.01"),
+            ];
+            let mut site = Site::start(&[2, 3], &configs).await;
+            let client = site.cluster.client(2).await;
+            configure(&client, 4, "", RATE, "1").await;
+            settle().await;
+            site.damage(&[(3, 0), (3, 9)]).await;
+            let mut writer = RecordWriter::new(&client, "t");
+            for number in 0..40 {
+                writer.put(None, &format!("k{}", number % 10), (number % 2 > 0).then_some("new")).await;
+            }
+            site.committed.extend(writer.committed);
+            assert_eq!(delete_records(&client, "t", start, 5_000).await, format!("low {start}"));
+            settle().await;
+            assert!(!site.damaged(3).await.is_empty());
+            configure(&client, 4, "", RATE, "1000000").await;
+            settle().await;
+            let consumed = read_committed(&site.cluster.client(3).await, site.id, start).await;
+            assert_eq!(
+                (consumed.error, latest_values(&consumed.records)),
+                (None, latest_values(&site.committed))
+            );
+        });
+    }
 }
 
 #[test]

@@ -202,6 +202,7 @@ impl LogCleaner {
         let candidates: Vec<_> = partitions
             .into_iter()
             .filter(|partition| !self.paused.contains_key(&partition.key))
+            .filter(|partition| !partition.peek().repair.is_compaction_paused(now))
             .map(|partition| (self.offsets.get(partition.key), partition))
             .collect();
         let time = self.plane.options.clock.agreed();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use apply_plan::PartitionKey;
 use locks::{Mutex, MutexGuard};
-use model::Offset;
+use model::{Millis, Offset};
 use replica::repair::OffsetSet;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -14,6 +14,10 @@ use tokio::time::{Instant, timeout_at};
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
 /// Also the longest time until a repair notices a returned replica, or free disk space.
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The time after a step of a copy for which compaction stays paused.
+const PAUSE_PER_STEP: Duration = Duration::from_secs(15);
+/// The longest pause between two cleaner passes, so that a repair that never ends fills no disk.
+const PAUSE_MAX: Duration = Duration::from_secs(3_600);
 
 /// The repair of one replica. It is boxed, because few replicas are ever damaged.
 #[derive(Default)]
@@ -28,6 +32,10 @@ pub struct RepairProgress {
     pub without_copy: OffsetSet,
     /// The damaged offsets whose loss a user has accepted.
     pub accepted: OffsetSet,
+    /// The reason why offsets were removed from `accepted` although they are still damaged.
+    pub loss_error: Option<String>,
+    /// The first and the last step of a copy from or to this log since its last cleaner pass.
+    copied_at: Option<(Millis, Millis)>,
 }
 
 /// The repairs of a broker since its start.
@@ -65,6 +73,24 @@ impl RepairStatus {
     pub fn describe(&self) -> String {
         let description = self.0.as_ref().map(|it| it.description.as_str()).filter(|it| !it.is_empty());
         description.unwrap_or("the repair is queued").to_owned()
+    }
+
+    /// Notes a step of a copy, which a compaction of either log would restart.
+    pub fn pause_compaction(&mut self, now: Millis) {
+        self.progress().copied_at.get_or_insert((now, now)).1 = now;
+    }
+
+    /// Whether the cleaner must not change the log.
+    pub fn is_compaction_paused(&self, now: Millis) -> bool {
+        let copied_at = self.0.as_ref().and_then(|it| it.copied_at);
+        copied_at.is_some_and(|(first, last)| now < first.after(PAUSE_MAX).min(last.after(PAUSE_PER_STEP)))
+    }
+
+    /// Notes a complete cleaner pass, which allows another pause.
+    pub fn record_compaction(&mut self) {
+        if let Some(progress) = &mut self.0 {
+            progress.copied_at = None;
+        }
     }
 
     /// Returns the state for modification.

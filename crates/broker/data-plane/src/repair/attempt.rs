@@ -40,7 +40,14 @@ pub async fn run(
     plan: &RepairPlan,
 ) -> Result<(), AttemptError> {
     let mut attempt = Attempt { local, plan, repair: None, fetched_bytes: 0 };
-    let result = attempt.replace(sources, segment.damage()).await;
+    let result = match attempt.replace(sources, segment.damage()).await {
+        // The log extends the compacted part by its later damage. A retry would copy all of it and fail again.
+        Err(AttemptError::SourceChanged) if segment.plans(&sources.all).contains(plan) => {
+            let source = attempt.source_names();
+            Err(AttemptError::Rejected(format!("cannot use the copy of {source}: it is incomplete")))
+        }
+        result => result,
+    };
     if let Some(abandoned) = attempt.repair.take() {
         local.blocking(move |_| drop(abandoned)).await;
     }
@@ -58,6 +65,10 @@ impl Attempt<'_> {
         let (size, mut written) = (repair.size_bytes(), 0);
         self.repair = Some(repair);
         loop {
+            if matches!(self.plan.method, RepairMethod::Compacted { .. }) {
+                let now = local.plane.options.clock.now();
+                local.partition.peek().repair.pause_compaction(now);
+            }
             let remaining = size.saturating_sub(written);
             local.blocking(move |local| local.check_space(remaining)).await.map_err(AttemptError::Wait)?;
             local.describe(format!("repairing offsets {damage}: {written} of {} bytes", size.max(written)));

@@ -64,6 +64,7 @@ impl DataPlane {
         ranges: &[RepairRange],
     ) -> Result<String, Rejection> {
         let (local, deadline) = (LocalReplica::find(&self.plane, key)?, Instant::now() + REPAIR_WAIT);
+        local.partition.peek().repair.progress().loss_error = None;
         local.partition.peek().repair.progress().accepted = offset_set(ranges);
         self.plane.repairs.retry_now(key);
         while local.next_damaged(Offset::ZERO).await.is_some_and(|it| !it.state.accepted.is_empty()) {
@@ -71,6 +72,14 @@ impl DataPlane {
                 return Ok(local.partition.peek().repair.describe());
             }
             sleep(POLL_INTERVAL).await;
+        }
+        let error = local.partition.peek().repair.progress().loss_error.clone();
+        if let Some(reason) = error {
+            let (name, node) = (&local.partition.name, self.plane.options.node);
+            return Err((
+                ErrorCode::PolicyViolation,
+                format!("{name} stays damaged on broker {node}: {reason}."),
+            ));
         }
         let is_online = local.partition.peek().log.is_some();
         is_online.then(String::new).ok_or_else(|| (ErrorCode::KafkaStorageError, OFFLINE.to_owned()))
@@ -97,7 +106,10 @@ impl LossPlan {
             let connection = connection.map_err(|it| failed(it.to_string()))?;
             let reply = call_node(&connection, ListenerKind::Broker, request, REPAIR_WAIT * 2).await;
             let status =
-                reply.map_err(|it| failed(it.to_string()))?.result.map_err(|it| failed(it.to_string()))?;
+                reply.map_err(|it| failed(it.to_string()))?.result.map_err(|it| match it.code() {
+                    ErrorCode::PolicyViolation => (ErrorCode::PolicyViolation, it.to_string()),
+                    _ => failed(it.to_string()),
+                })?;
             if !status.is_empty() {
                 pending.push(format!("broker {node}: {status}"));
             }

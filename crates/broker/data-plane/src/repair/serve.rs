@@ -35,7 +35,9 @@ fn read(
     if start >= end {
         return Ok(response);
     }
-    state.used_at = Some(local.plane.options.clock.now());
+    let now = local.plane.options.clock.now();
+    state.used_at = Some(now);
+    state.repair.pause_compaction(now);
     let log = state.log.as_mut().ok_or(OFFLINE)?;
     // A read in a gap must not continue in the next segment, which may be unverified.
     if let Some(segment) = log.begin_verify(start, VerifyOptions::default()) {

@@ -147,7 +147,9 @@ impl Sources {
                             *verified = start..Offset::new(read.verified_end.max(0));
                         }
                         let (state, end) = (copy_state(&read), Offset::new(read.batches_end.max(0)));
-                        let has_changed = read.revision != planned.revision || !state.intact.contains(start);
+                        let has_changed = read.revision != planned.revision
+                            || !state.intact.contains(start)
+                            || state.confirmed_end < end.min(offsets.end);
                         self.set_state(id, Ok(state));
                         if has_changed && (!is_proven || end <= start) {
                             return None;

@@ -97,3 +97,13 @@ fn a_replica_that_knows_the_outcomes_accepts_the_loss() {
     assert_eq!(assign_loss(&sources(&["damage=14..16", ""])), Err("broker 2 has an intact copy".to_owned()));
     assert!(assign_loss(&sources(&["damage=14..16", "down"])).is_err());
 }
+
+#[test]
+fn a_loss_is_rejected_only_if_no_wait_helps() {
+    let offsets = Offset::new(10)..Offset::new(30);
+    let segment = DamagedSegment { log: copy("damage=12..16"), offsets, ..DamagedSegment::default() };
+    let error = |peers: &[&str]| segment.loss_error(&sources(peers));
+    assert!(error(&["damage=14..20 tombstones=13"]).is_some_and(|it| it.starts_with("offsets 12-12 ")));
+    assert_eq!(error(&["damage=14..20 tombstones=13", "down"]), None);
+    assert_eq!(error(&["damage=14..20 confirmed=0"]), None);
+}

@@ -208,7 +208,9 @@ fn swap(
             return Ok(false);
         }
         // A reverted change no longer counts as one, so its removals would bypass the trash.
-        if state.settings.compaction() != Some(rules) {
+        if state.settings.compaction() != Some(rules)
+            || state.repair.is_compaction_paused(plane.options.clock.now())
+        {
             cleaned.discard();
             return Ok(false);
         }
@@ -248,6 +250,7 @@ fn end(partition: &Partition, cleaning: &CleanerPass, report: CleanerStats) -> P
     if !state.log.as_mut().is_some_and(|log| log.end_cleaning(cleaning)) {
         return PassOutcome::Aborted;
     }
+    state.repair.record_compaction();
     let CleanerStats { first_dirty, keys, bytes_before, bytes_after } = report;
     tracing::info!(
         partition = %partition.name, to = %first_dirty, keys, bytes_before, bytes_after,
@@ -449,6 +452,25 @@ mod tests {
                 tokio::time::sleep(Duration::from_secs(seconds)).await;
                 assert_eq!(replica.peek().faults.is_compaction_postponed, is_postponed, "{free}");
             }
+        });
+    }
+
+    #[test]
+    fn a_read_for_a_repair_pauses_compaction_for_a_limited_time() {
+        use private_rpc::operations::{ReadForRepair, RepairRange};
+        run(async {
+            let mut harness = Harness::open(&disk(), true).await;
+            let (replica, rules) = enable_compaction(&mut harness).await;
+            let cleaned = clean_first_segment(&replica, Timestamp::new(1_000));
+            let (plane, offsets) = (&harness.data.plane, RepairRange { start: 0, end: 1 });
+            let request = ReadForRepair { topic_id: TOPIC, partition: 0, offsets, verifies: false };
+            harness.data.read_for_repair(request).await.expect("no fault");
+            assert!(!swap(plane, &replica, cleaned, rules).expect("no fault"));
+            let after = |seconds| plane.options.clock.now().after(Duration::from_secs(seconds));
+            let mut state = replica.peek();
+            assert!(!state.repair.is_compaction_paused(after(20)));
+            state.repair.pause_compaction(after(3_600));
+            assert!(!state.repair.is_compaction_paused(after(3_601)));
         });
     }
 
