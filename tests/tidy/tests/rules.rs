@@ -197,8 +197,9 @@ fn only_the_trash_removes_segments() {
 
 #[test]
 fn stored_data_does_not_depend_on_the_machines_clock() {
-    // These read it for a metric, for a file's modification time, and to accept more timestamps.
-    const ALLOWED: [&str; 3] = ["inspect.rs", "partitions/checkpoint.rs", "requests/produce/append.rs"];
+    // These read it for a metric, the schedule of the scrub and a file's modification time, and to accept more timestamps.
+    const ALLOWED: [&str; 4] =
+        ["inspect.rs", "integrity/scrub.rs", "partitions/checkpoint.rs", "requests/produce/append.rs"];
     const CHECKED: [&str; 5] =
         ["data-plane", "coordinator-runtime", "mirror-runtime", "registry-runtime", "controller-runtime"];
     let is_allowed = |place: &String| ALLOWED.iter().any(|file| place.contains(&format!("src/{file}:")));
