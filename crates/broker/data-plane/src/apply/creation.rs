@@ -25,6 +25,11 @@ impl MetadataApplier {
         self.plane.insert(created.iter().cloned());
         for partition in &created {
             self.plane.observe_damage(partition, &mut partition.peek());
+            // An operator may have restored the files while the broker was stopped.
+            let damage = partition.peek().log.as_ref().map(log::Log::damage).unwrap_or_default();
+            for range in damage {
+                self.plane.suspect(partition.key, range.segment);
+            }
         }
         self.resume_moves(&created);
     }

@@ -80,6 +80,22 @@ fn both_commands_find_each_kind_of_damage_and_no_directory_fails() {
 }
 
 #[test]
+fn damage_ends_at_startup_if_the_file_was_restored() {
+    run(async {
+        let disk = disk();
+        let harness = open(&disk, "").await;
+        disk.flip(&segment(1), 65, 1).expect("it exists");
+        harness.data.verify_replicas(Some(TOPIC), None).await;
+        assert_eq!(reported(&harness), [1]);
+        assert!(harness.data.stop().await);
+        disk.flip(&segment(1), 65, 1).expect("it exists");
+        let harness = open(&disk, "").await;
+        sleep(Duration::from_secs(2)).await;
+        assert!(reported(&harness).is_empty());
+    });
+}
+
+#[test]
 fn a_removed_directory_becomes_damage_that_survives_a_restart() {
     run(async {
         let disk = disk();
