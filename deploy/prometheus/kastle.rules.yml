@@ -180,6 +180,39 @@ groups:
           summary: "{{ $labels.instance }} drops {{ $value }} series; dashboards and consumer lag may be incomplete"
           remedy: Increase metrics.max.series on that node and restart it.
 
+      - alert: KastleReplicaDamaged
+        expr: kastle_damaged_replicas > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} damaged replicas that are not repaired yet"
+          remedy: Run `kastle doctor`, which shows the state of each repair. Keep the damaged logs in place.
+
+      # `increase` would miss damage that was found at startup, before the first scrape.
+      - alert: KastleDamageFound
+        expr: kastle_damage_detections_total > 0 unless kastle_damage_detections_total == kastle_damage_detections_total offset 1h
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} found damage in a log, which may be repaired already"
+          remedy: Check its disks and kernel log, and run `kastle replicas verify --broker ID`.
+
+      - alert: KastleReplicasDiffer
+        expr: increase(kastle_replica_differences_total[1d]) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} found intact replicas with different records at equal offsets"
+          remedy: Keep all replicas, and run `kastle doctor`.
+
+      - alert: KastleScrubOverdue
+        expr: kastle_scrub_age_seconds > 30 * 86400
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has completed no scrub for 30 days"
+          remedy: Check its log and log.scrub.interval.ms, or raise log.scrub.max.bytes.per.second.
+
       - alert: KastleClockSkew
         expr: abs(kastle_clock_skew_seconds) > 5
         for: 1m

@@ -104,6 +104,9 @@ enum Command {
     /// Reassign chosen partitions, and execute saved plans.
     #[command(subcommand, alias = "reassign-partitions")]
     Reassign(tools::reassign::command::Command),
+    /// Verify and compare replicas, and accept the loss of damaged records.
+    #[command(subcommand)]
+    Replicas(tools::replicas::Command),
     /// Elect partition leaders.
     #[command(subcommand)]
     Leaders(tools::leaders::Command),
@@ -196,6 +199,7 @@ fn main() -> ExitCode {
         Command::Records(command) => tools::delete_records::run(command),
         Command::Trash(command) => tools::trash::run(command),
         Command::Reassign(command) => tools::reassign::command::run(command),
+        Command::Replicas(command) => tools::replicas::run(&command),
         Command::Leaders(command) => tools::leaders::run(command),
         Command::LogDirs(command) => tools::log_dirs::run(command),
         Command::Features(command) => tools::features::run(command),

@@ -10,6 +10,7 @@ mod mirrors;
 mod page;
 mod profiles;
 mod readme;
+mod repair;
 mod schema_registry;
 mod schemas;
 mod trash;

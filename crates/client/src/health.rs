@@ -17,5 +17,5 @@ mod visit;
 pub use availability::{Availability, availability};
 pub use observe::observe;
 pub use overview::{NO_SUMMARY, Probe, Survey};
-pub use removals::{RemovalWait, removal_waits};
+pub use removals::{RemovalWait, record_facts, removal_waits};
 pub use visit::{OMITTED, Software, check_restart, identify_controller, log_dirs_with_replicas, node_facts};

@@ -51,6 +51,7 @@ pub mod reassignments;
 pub mod health;
 pub mod history;
 pub mod logs;
+pub mod replicas;
 pub mod statistics;
 
 pub use address::{Address, format_address, parse_addresses};

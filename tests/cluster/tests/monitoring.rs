@@ -1,11 +1,11 @@
 //! Tests of the metrics and health checks, and of the rules in `deploy/prometheus` with a real Prometheus.
 
 mod clients;
-mod clocks;
 mod lag;
 mod limits;
 mod otlp;
 mod prometheus;
+mod rules;
 mod settings;
 
 use std::fs;

@@ -129,6 +129,8 @@ fn to_json(cluster_id: &str, cluster: &ClusterObservation, report: &HealthReport
             "node": node.id, "broker": node.is_broker, "controller": node.is_controller, "running": node.is_running,
             "fenced": node.is_fenced, "release": node.facts.as_ref().ok().map(|facts| &facts.release),
             "clockOffsetMs": node.clock.as_ref().ok().map(|clock| clock.middle()),
+            "scrubAgeMs": node.integrity().filter(|it| it.has_scrubbed).map(|it| it.scrub_age_ms),
+            "damagedReplicas": node.integrity().map(|it| it.damaged_replicas), "repairs": node.integrity().map(|it| it.repairs),
         })
     };
     let problem = |it: &Problem| {

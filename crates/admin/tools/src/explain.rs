@@ -1,6 +1,7 @@
 //! `kastle explain`: the recent history of a partition or a group, with the cause of each change.
 
 mod group;
+mod integrity;
 mod partition;
 
 use clap::Subcommand;

@@ -41,6 +41,7 @@ pub mod quorum_recover;
 pub mod quotas;
 pub mod reassign;
 mod registry_client;
+pub mod replicas;
 pub mod schemas;
 mod secret_input;
 pub mod size;

@@ -75,6 +75,12 @@ pub fn list<T: Display>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")
 }
 
+/// Formats a range of offsets by its first and its last one: `offset 5`, `offsets 5 to 9`.
+pub fn offsets(range: &std::ops::Range<i64>) -> String {
+    let (first, last) = (range.start, range.end.saturating_sub(1));
+    if first == last { format!("offset {first}") } else { format!("offsets {first} to {last}") }
+}
+
 /// Formats a number with its noun: `1 record`, `2 records`.
 pub fn count(number: impl Display, noun: &str) -> String {
     let number = number.to_string();

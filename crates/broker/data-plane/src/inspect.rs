@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 
 use log::Log;
 use model::{LeaderEpoch, NodeId, Offset, PartitionEpoch, TopicPartition};
+use private_rpc::diagnosis::IntegrityFacts;
 use replica::{Replica, ReplicaRole};
 
 use super::DataPlane;
@@ -214,7 +215,25 @@ impl DataPlane {
 
     /// Returns the damage, and the counters of verifications and of the scrub.
     pub fn inspect_integrity(&self) -> IntegrityInspection {
-        self.plane.integrity.inspect()
+        self.plane.integrity.inspect(self.plane.options.clock.wall())
+    }
+
+    /// Returns the damage, the repairs and the state of the scrub, for the commands and the console.
+    pub fn integrity_facts(&self) -> IntegrityFacts {
+        let stats = self.inspect_integrity();
+        IntegrityFacts {
+            damaged_replicas: i64::try_from(stats.damaged_replicas).unwrap_or(i64::MAX),
+            repairs: self.plane.log_metrics.repairs.get().cast_signed(),
+            has_scrubbed: stats.scrub_completed_at.is_some(),
+            scrub_age_ms: i64::try_from(stats.scrub_age.as_millis()).unwrap_or(i64::MAX),
+            scrub_remaining_replicas: i64::try_from(stats.scrub_remaining_replicas).unwrap_or(i64::MAX),
+            findings: self.plane.integrity.findings(),
+        }
+    }
+
+    /// Whether the controller updates the damaged replicas in the metadata. Otherwise they are absent or stale.
+    pub fn controller_stores_damage(&self) -> bool {
+        !self.plane.options.broker.controller_ignores_health()
     }
 
     /// Returns the number of offline log directories.
@@ -236,7 +255,11 @@ impl DataPlane {
             is_location_failing: self.plane.stalls.location_error().is_some(),
             ..remote
         });
-        LogMetricsInspection { remote, ..self.plane.log_metrics.inspect() }
+        LogMetricsInspection {
+            remote,
+            integrity: self.inspect_integrity(),
+            ..self.plane.log_metrics.inspect()
+        }
     }
 
     /// The partitions that this broker leads and cannot upload.

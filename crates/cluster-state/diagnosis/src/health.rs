@@ -9,6 +9,7 @@ mod balancer;
 mod clocks;
 mod degraded;
 mod differences;
+mod integrity;
 mod key_roles;
 mod log_starts;
 mod metadata_logs;
@@ -48,6 +49,7 @@ pub fn diagnose(cluster: &ClusterObservation, thresholds: &Thresholds) -> Health
     metadata_logs::check(cluster, &mut report);
     partitions::check(cluster, &mut report);
     records::check(cluster, &mut report);
+    integrity::check(cluster, &mut report);
     log_starts::check(cluster, &mut report);
     unagreed_removals::check(cluster, &mut report);
     addresses::check(cluster, &mut report);

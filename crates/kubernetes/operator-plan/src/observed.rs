@@ -103,6 +103,8 @@ pub struct ClusterState {
     pub layout: ClusterLayout,
     /// The degraded brokers. They stay in an ISR that cannot spare them, but a restart must not count on them.
     pub degraded: BTreeSet<NodeId>,
+    /// The brokers with a damaged replica, for each partition that has any.
+    pub damaged: BTreeMap<TopicPartition, Vec<NodeId>>,
     /// The `min.insync.replicas` of each topic.
     pub min_isr: BTreeMap<TopicName, usize>,
     /// The reassignments in progress.

@@ -88,13 +88,21 @@ fn partition_blocker(
     let remaining = partition.replicas.iter().filter(in_sync).count();
     // A replica that is catching up may have joined the ISR since it was observed.
     let may_join = partition.leader.is_some() && cluster.broker(node) != BrokerAvailability::Down;
+    let damaged = cluster.damaged.get(name).map_or(&[][..], Vec::as_slice);
     let risk = outage.partition_risk(HostedPartition {
         replicas: cluster.settled_replicas(name).len(),
         min_isr: min_isr(cluster, name),
         has_leader: partition.leader.is_some(),
         may_be_in_isr: partition.isr.contains(&node) || may_join,
         others_in_sync: remaining,
+        others_damaged: damaged.iter().filter(in_sync).count(),
+        is_damaged: damaged.contains(&node),
     })?;
+    if risk == PartitionRisk::LastIntactCopy {
+        return Some(format!(
+            "the other in-sync replicas of {name} are damaged; `kastle doctor` shows their repair"
+        ));
+    }
     let PartitionRisk::TooFewInSync { required } = risk else {
         let advice =
             if partition.replicas.len() == 1 { "; raise the topic's replication factor" } else { "" };

@@ -123,6 +123,21 @@ fn an_upgrade_restarts_a_broken_pod_first_and_the_active_controller_last() {
 }
 
 #[test]
+fn the_last_intact_replica_restarts_only_after_the_repair() {
+    let mut world = cluster([3, 0, 0], &[(3, 2)]);
+    world.revision.number = 1;
+    let blocked = settle(&mut world, |observed, _| {
+        if let Ok(state) = &mut observed.cluster {
+            state.damaged =
+                state.layout.partitions.keys().map(|it| (it.clone(), vec![node(0), node(1)])).collect();
+        }
+    });
+    let message = blocked.unwrap_err();
+    assert!(message.contains("node 2 restarts next") && message.contains("are damaged"), "{message}");
+    assert!(steps(&mut world).iter().any(|it| it.starts_with("restarting node 2")));
+}
+
+#[test]
 fn a_bad_image_stops_at_one_node_and_the_fix_is_rolled_out() {
     for (defect, cause) in [
         (Defect::Crashes, "is not ready: Down"),

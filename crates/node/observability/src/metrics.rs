@@ -155,6 +155,7 @@ impl Scrape {
             group_states(&self.groups.states, &mut writer)?;
             client_telemetry(self.pushes, &mut writer)?;
             log_maintenance::cleaner(&self.log_work, &mut writer)?;
+            log_maintenance::integrity(&self.log_work, &mut writer)?;
             schema_registry::schema_registry(&self.registry, &mut writer)?;
             mirrors::mirrors(&self.mirrors, &mut writer)?;
             if let Some(remote_storage) = &self.log_work.remote {

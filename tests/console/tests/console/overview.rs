@@ -172,6 +172,7 @@ fn check_restricted_user(cluster: &TestCluster) -> Result<()> {
 /// replica of `secret`.
 fn check_restart_safety(cluster: &TestCluster) -> Result<()> {
     let api = cluster.api_as(2, ADMIN)?;
+    expect(&api, "broker?id=1", |it: &Value| it["integrity"]["damaged_replicas"].clone(), json!(0))?;
     let reason = |it: &Value| it["reason"].clone();
     let expected = "stopping this node would leave 1 partition with no leader, including secret-0";
     expect(&api, "broker/restart?id=1", reason, json!(expected))?;

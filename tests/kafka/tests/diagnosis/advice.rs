@@ -391,7 +391,7 @@ fn each_corrupt_batch_and_a_removed_log_are_problems() -> Result<()> {
     let file = fs::File::options().write(true).open(dir.join(SEGMENT))?;
     file.write_all_at(b"XXXX", file.metadata()?.len() - 10)?;
     operator.await_fix("log-corrupt", "offset 0")?;
-    operator.await_fix("log-corrupt", "offset 2")?;
+    operator.follow(&operator.await_fix("log-corrupt", "offset 2")?)?;
     operator.run("groups reset-offsets readers -t orders --to-latest --execute")?;
     operator.cluster.node(1).stop()?;
     fs::rename(&dir, dir.with_extension("bak"))?;
@@ -470,7 +470,11 @@ fn the_only_copy_of_a_coordinators_log_is_restored_from_a_backup() -> Result<()>
     operator.cluster.spawn_all()?;
     for code in ["coordinator-not-loaded", "log-corrupt"] {
         let fix = operator.await_fix(code, "__consumer_offsets-0")?;
-        assert!(fix.starts_with("keep this log") && !fix.contains('`'), "{fix}");
+        assert!(
+            fix.starts_with("keep this log")
+                && fix.split('`').skip(1).step_by(2).all(|it| it.ends_with("--dry-run")),
+            "{fix}"
+        );
     }
     operator.cluster.node(1).stop()?;
     fs::write(&segment, backup)?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::ClusterClient;
-use client::health::removal_waits;
+use client::health::{record_facts, removal_waits};
 use config::ClientSecurity;
 use model::{ErrorCode, MetadataStatus, NodeId, mutant};
 use private_rpc::operations::DescribeNode;
@@ -321,7 +321,8 @@ async fn explained_waits(cluster: &Cluster) -> Vec<String> {
     let (network, addresses) = (Arc::new(cluster.network.host("client")), vec![(cluster.host(1), 9092)]);
     let mut admin = ClusterClient::on_network(network, addresses, &ClientSecurity::default(), None)
         .expect("valid settings");
-    let waits = Box::pin(removal_waits(&mut admin, "t", &[(0, 1), (0, 2), (0, 3)])).await;
+    let replicas = [(0, 1), (0, 2), (0, 3)];
+    let waits = removal_waits(&Box::pin(record_facts(&mut admin, &replicas)).await, "t", &replicas);
     waits.iter().map(|it| format!("t-{} on {}: {}", it.partition, it.broker, it.reason)).collect()
 }
 

@@ -1,8 +1,12 @@
-//! Brokers find damage and differences between replicas without a command.
+//! Brokers find damage and differences between replicas, with and without a command.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use client::ClusterClient;
+use client::replicas::VerifyReport;
+use config::ClientSecurity;
 use disk::{Disk, OpenMode, read_file};
 use log::integrity::MANIFEST_FILE;
 use private_rpc::diagnosis::fault_kind;
@@ -103,16 +107,79 @@ fn the_scrub_reports_intact_replicas_only_while_they_differ() {
         let (mut cluster, _) = start(&[2, 3], "log.scrub.interval.ms=1000\n").await;
         sleep(Duration::from_secs(20)).await;
         assert!(faults(&cluster, 3).await.is_empty());
-        cluster.stop(3).await;
-        // A valid batch of the same offset, length and epoch, which no manifest contradicts.
-        let file = cluster.disk(3).open(Path::new(SECOND_SEGMENT), OpenMode::ReadWrite).expect("it exists");
-        file.write_at(&batch(&["x"], None)[16..], 16).expect("no fault");
-        cluster.disk(3).remove_file(&Path::new(LOG).join(MANIFEST_FILE)).expect("it exists");
-        cluster.boot(3).await;
-        sleep(Duration::from_secs(30)).await;
+        plant_difference(&mut cluster).await;
         assert_eq!(faults(&cluster, 3).await, [fault_kind::REPLICAS_DIFFER]);
         assert_eq!(delete_records(&cluster.client(2).await, "t", 2, 5_000).await, "low 2");
         sleep(Duration::from_secs(20)).await;
         assert!(faults(&cluster, 3).await.is_empty());
+    });
+}
+
+/// Gives node 3 another record at offset 1.
+async fn plant_difference(cluster: &mut Cluster) {
+    cluster.stop(3).await;
+    // A valid batch of the same offset, length and epoch, which no manifest contradicts.
+    let file = cluster.disk(3).open(Path::new(SECOND_SEGMENT), OpenMode::ReadWrite).expect("it exists");
+    file.write_at(&batch(&["x"], None)[16..], 16).expect("no fault");
+    cluster.disk(3).remove_file(&Path::new(LOG).join(MANIFEST_FILE)).expect("it exists");
+    cluster.boot(3).await;
+    sleep(Duration::from_secs(30)).await;
+}
+
+/// Returns the result of `kastle replicas verify t`.
+async fn verify(cluster: &Cluster) -> VerifyReport {
+    let (network, addresses) = (Arc::new(cluster.network.host("client")), vec![(cluster.host(1), 9092)]);
+    let mut admin = ClusterClient::on_network(network, addresses, &ClientSecurity::default(), None)
+        .expect("valid settings");
+    Box::pin(client::replicas::verify(&mut admin, Some("t"), None, &|_| {})).await.expect("a report")
+}
+
+#[test]
+fn the_command_reports_damage_once_and_names_a_broker_that_is_down() {
+    run(async {
+        let (mut cluster, _) = start(&[2, 3], "").await;
+        cluster.disk(3).flip(Path::new(SECOND_SEGMENT), 65, 1).expect("it exists");
+        let found = verify(&cluster).await.damage;
+        assert!(matches!(&found[..], [it] if it.broker == 3 && it.offsets == (1..2)), "{found:?}");
+        sleep(Duration::from_secs(30)).await;
+        let report = verify(&cluster).await;
+        assert!(report.damage.is_empty() && report.differences.is_empty() && report.skipped.is_empty());
+        assert_eq!(cluster.node(3).log_work().integrity.detections, 1);
+        cluster.stop(3).await;
+        assert!(matches!(&verify(&cluster).await.skipped[..], [it] if it.broker == 3));
+    });
+}
+
+#[test]
+fn the_command_locates_a_difference_and_two_reassignments_end_it() {
+    run(async {
+        let (mut cluster, _) = start(&[2, 3], "").await;
+        plant_difference(&mut cluster).await;
+        let found = verify(&cluster).await.differences;
+        assert!(matches!(&found[..], [it] if it.brokers == [2, 3] && it.offsets == (1..2)), "{found:?}");
+        for replicas in [&[2][..], &[2, 3]] {
+            reassign(&cluster.client(1).await, "t", replicas).await;
+            sleep(Duration::from_secs(30)).await;
+        }
+        let report = verify(&cluster).await;
+        assert!(report.differences.is_empty() && report.skipped.is_empty(), "{report:?}");
+    });
+}
+
+#[test]
+fn a_broker_is_not_safe_to_stop_while_all_other_replicas_are_damaged() {
+    run(async {
+        let (cluster, _) = start(&[2, 3], "").await;
+        assert_eq!(cluster.node(2).restart_risk().await, None);
+        // Without an intact copy, no repair ends the damage during the test.
+        for node in [2, 3] {
+            cluster.disk(node).flip(Path::new(SECOND_SEGMENT), 65, 1).expect("it exists");
+        }
+        verify(&cluster).await;
+        sleep(Duration::from_secs(10)).await;
+        let risk = cluster.node(2).restart_risk().await.expect("a risk");
+        assert!(risk.ends_with("only damaged replicas, including t-0"), "{risk}");
+        let facts = cluster.client(1).await.invoke(DescribeNode {}).await.expect("the facts");
+        assert!(matches!(&facts.damaged_partitions[..], [it] if it.brokers.len() == 2));
     });
 }

@@ -100,9 +100,21 @@ function BrokerTiles({ broker, traffic }) {
 /** @param {{ id: number, tab: string }} props */
 function Details({ id, tab }) {
   const details = useApi("broker", { id }, { refreshMs: detailsRefreshMs });
-  const content = (/** @type {BrokerDetails} */ { log_dirs: dirs, listeners, notices }) => html`<${Notices} notices=${notices} />
+  const content = (/** @type {BrokerDetails} */ { log_dirs: dirs, listeners, integrity, notices }) => html`<${Notices} notices=${notices} />
+    ${tab === "storage" && integrity && html`<${IntegrityTiles} integrity=${integrity} />`}
     ${tab === "storage" ? dirs?.map((dir) => html`<${LogDir} key=${dir.path} dir=${dir} broker=${id} />`) : (listeners || notices.length === 0) && html`<${Listeners} listeners=${listeners} />`}`;
   return html`<${Load} resource=${details}>${content}<//>`;
+}
+
+/** @param {{ integrity: import("./overview-types.js").Integrity }} props */
+function IntegrityTiles({ integrity }) {
+  const { scrub_age_ms: age, scrub_remaining_replicas: remaining } = integrity;
+  const progress = remaining > 0 ? `running, ${format.plural(remaining, "replica")} left` : undefined;
+  return html`<${Stats}>
+    <${Stat} label="Damaged replicas" value=${format.count(integrity.damaged_replicas)} />
+    <${Stat} label="Repairs" value=${format.count(integrity.repairs)} hint="since the broker started" />
+    <${Stat} label="Last scrub" value=${age === null ? "None yet" : `${format.duration(age)} ago`} hint=${progress} />
+  <//>`;
 }
 
 /** @param {{ dir: import("./overview-types.js").LogDir, broker: number }} props */

@@ -30,7 +30,8 @@
 /** @typedef {{ topic: string, partition: number, size_bytes: number, is_future: boolean }} Replica */
 /** @typedef {Disk & { size_bytes: number, partition_count: number, largest: Replica[] }} LogDir */
 /** @typedef {{ name: string, address: string, protocol: string, role: string, certificate_expires_at: number | null }} Listener */
-/** @typedef {{ log_dirs: LogDir[] | null, listeners: Listener[] | null, notices: Notices }} BrokerDetails */
+/** @typedef {{ damaged_replicas: number, repairs: number, scrub_age_ms: number | null, scrub_remaining_replicas: number }} Integrity */
+/** @typedef {{ log_dirs: LogDir[] | null, listeners: Listener[] | null, integrity: Integrity | null, notices: Notices }} BrokerDetails */
 /** @typedef {{ name: string, value: string | null, source: string, is_sensitive: boolean, is_read_only: boolean }} BrokerConfig */
 
 export {};

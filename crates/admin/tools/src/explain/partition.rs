@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use clap::Args;
-use client::health::{RemovalWait, removal_waits};
+use client::health::{RemovalWait, record_facts, removal_waits};
 use client::topics::leader;
 use client::{ClusterClient, Error, Resource};
 use diagnosis::history::{Event, ResourceFilter, ResourceKind};
@@ -16,6 +16,7 @@ use wire::messages::BrokerId;
 use wire::messages::metadata_response::MetadataResponsePartition;
 
 use crate::connection::ConnectionArguments;
+use crate::explain::integrity;
 use crate::failure::{CommandResult, Failure, print_line};
 use crate::metadata_history::log::MetadataLog;
 use crate::metadata_history::{format, keep_last};
@@ -59,10 +60,13 @@ pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
     for partition in &partitions {
         replicas.extend(partition.replica_nodes.iter().map(|broker| (partition.partition_index, broker.0)));
     }
-    let mut waits = Box::pin(removal_waits(&mut cluster, &topic, &replicas)).await;
+    let facts = Box::pin(record_facts(&mut cluster, &replicas)).await;
+    let (integrity_lines, integrity_json) = integrity::describe(&facts, &topic, index);
+    let mut waits = removal_waits(&facts, &topic, &replicas);
     waits.retain(|it| index.is_none_or(|index| it.partition == index));
     if !arguments.target.json {
         partitions.iter().try_for_each(|partition| print_line(state_line(&topic, partition)))?;
+        integrity_lines.iter().try_for_each(print_line)?;
         for RemovalWait { partition, broker, reason } in &waits {
             print_line(format_args!("{topic}-{partition}  deletions wait on broker {broker}: {reason}"))?;
         }
@@ -75,6 +79,7 @@ pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
             "topic": topic, "partitions": partitions.iter().map(state_json).collect::<Value>(),
             "events": events.iter().map(format::event_json).collect::<Value>(), "omitted": omitted,
             "log": format::extent_json(&log), "deletion_waits": waits.iter().map(wait_json).collect::<Value>(),
+            "integrity": integrity_json,
         }))?;
         return log.check_intact();
     }

@@ -60,6 +60,7 @@ pub async fn run(plane: Arc<PlaneState>) {
 impl Scrubber {
     async fn run(mut self) {
         let started = Instant::now();
+        self.plane.integrity.stats().started_at = Some(started);
         loop {
             let completed_at = self.progress.completed_at;
             self.plane.integrity.stats().scrub_completed_at =

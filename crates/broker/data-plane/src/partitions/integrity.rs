@@ -34,9 +34,10 @@ impl PlaneState {
         if earlier == damage {
             return;
         }
-        if let Some(new) =
-            damage.iter().find(|new| earlier.iter().all(|it| it.offsets.end != new.offsets.end))
-        {
+        let mut added =
+            damage.iter().filter(|new| earlier.iter().all(|it| it.offsets.end != new.offsets.end));
+        added.clone().for_each(|new| self.integrity.record_finding(partition.key, &partition.name, new));
+        if let Some(new) = added.next() {
             tracing::error!(
                 partition = %partition.name, path = %new.path(log.dir()).display(), from = %new.offsets.start,
                 end = %new.offsets.end, cause = %new.cause, ranges = damage.len(),

@@ -3,11 +3,17 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::PoisonError;
+use std::time::Duration;
 
 use apply_plan::PartitionKey;
 use locks::{Mutex, MutexGuard, watch};
 use log::integrity::Damage;
-use model::{Offset, Timestamp};
+use model::{Offset, Timestamp, TopicPartition};
+use private_rpc::diagnosis::DamageFinding;
+use tokio::time::Instant;
+
+/// The number of findings that a broker retains. Its log names the earlier partitions.
+const FINDINGS_MAX: usize = 200;
 
 /// The verification state of a broker. Take no partition lock while holding one of its locks.
 #[derive(Default)]
@@ -16,6 +22,7 @@ pub struct IntegrityState {
     pub suspects: watch::Sender<VecDeque<(PartitionKey, Range<Offset>)>>,
     reported: Mutex<BTreeMap<PartitionKey, Vec<Damage>>>,
     stats: Mutex<IntegrityInspection>,
+    findings: Mutex<VecDeque<(PartitionKey, Instant, DamageFinding)>>,
 }
 
 /// A snapshot of a broker's damage and verifications. Counters start with the process.
@@ -39,6 +46,10 @@ pub struct IntegrityInspection {
     pub scrub_remaining_replicas: usize,
     /// The end of the last scrub that verified every online log, also before a restart.
     pub scrub_completed_at: Option<Timestamp>,
+    /// The time since then, or since `started_at` if no scrub has completed.
+    pub scrub_age: Duration,
+    /// The start of the scrub's task.
+    pub started_at: Option<Instant>,
 }
 
 impl IntegrityState {
@@ -52,12 +63,47 @@ impl IntegrityState {
         self.stats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Records new damage, so that it can be reported after its repair.
+    pub fn record_finding(&self, key: PartitionKey, name: &TopicPartition, damage: &Damage) {
+        let mut findings = self.findings.lock().unwrap_or_else(PoisonError::into_inner);
+        let finding = DamageFinding {
+            number: findings.back().map_or(1, |(.., last)| last.number + 1),
+            topic: name.topic.to_string(),
+            partition: name.partition.get(),
+            start: damage.offsets.start.get(),
+            end: damage.offsets.end.get(),
+            cause: damage.cause.name().to_owned(),
+            ..DamageFinding::default()
+        };
+        if findings.len() == FINDINGS_MAX {
+            findings.pop_front();
+        }
+        findings.push_back((key, Instant::now(), finding));
+    }
+
+    /// Returns the last findings, oldest first.
+    pub fn findings(&self) -> Vec<DamageFinding> {
+        let findings = self.findings.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let reported = self.reported();
+        let findings = findings.into_iter().map(|(key, time, finding)| {
+            let mut ranges = reported.get(&key).into_iter().flatten().map(|it| &it.offsets);
+            let is_resolved = !ranges.any(|it| it.start.get() < finding.end && finding.start < it.end.get());
+            let age_ms = i64::try_from(time.elapsed().as_millis()).unwrap_or(i64::MAX);
+            DamageFinding { age_ms, is_resolved, ..finding }
+        });
+        findings.collect()
+    }
+
     /// Returns a snapshot.
-    pub fn inspect(&self) -> IntegrityInspection {
+    pub fn inspect(&self, now: Timestamp) -> IntegrityInspection {
         let stats = *self.stats();
         let reported = self.reported();
         let damaged_bytes = reported.values().flatten().map(Damage::bytes).sum();
-        IntegrityInspection { damaged_replicas: reported.len(), damaged_bytes, ..stats }
+        let scrub_age = match stats.scrub_completed_at {
+            Some(end) => Duration::from_millis(now.get().saturating_sub(end.get()).max(0).unsigned_abs()),
+            None => stats.started_at.map_or(Duration::ZERO, |it| it.elapsed()),
+        };
+        IntegrityInspection { damaged_replicas: reported.len(), damaged_bytes, scrub_age, ..stats }
     }
 
     /// Waits until no range of a partition is queued.

@@ -10,6 +10,7 @@ use log::cleaner::{CleanableRange, CleanerStats};
 use metrics::{Counter, Histogram, HistogramSnapshot};
 use tokio::time::Instant;
 
+use crate::partitions::integrity_state::IntegrityInspection;
 use crate::partitions::remote::RemoteInspection;
 use crate::partitions::repair_status::RepairCounts;
 
@@ -69,6 +70,8 @@ pub struct LogMetricsInspection {
     pub syncs: HistogramSnapshot,
     /// The repairs of damaged logs.
     pub repairs: RepairCounts,
+    /// The damage and the verifications.
+    pub integrity: IntegrityInspection,
     /// The duration of cleaner passes.
     pub passes: HistogramSnapshot,
     /// Bytes read by the cleaner.
@@ -112,6 +115,7 @@ impl LogMetrics {
             bytes_written: self.bytes_written.get(),
             cleaner: *self.cleaner.lock().unwrap_or_else(PoisonError::into_inner),
             remote: None,
+            integrity: IntegrityInspection::default(),
         }
     }
 }

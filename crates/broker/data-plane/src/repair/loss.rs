@@ -38,9 +38,7 @@ impl DataPlane {
     pub async fn plan_loss(&self, request: &AcceptLoss) -> Result<LossPlan, Rejection> {
         let (plane, name) = (self.plane.clone(), format!("{}-{}", request.topic, request.partition));
         let unknown = || (ErrorCode::UnknownTopicOrPartition, format!("Partition {name} does not exist."));
-        let reject = |reason: String| {
-            (ErrorCode::PolicyViolation, format!("Cannot accept a loss in {name}: {reason}."))
-        };
+        let reject = |reason: String| (ErrorCode::PolicyViolation, format!("{reason}."));
         let topic_id = plane.options.published.get().image.topic(&request.topic).ok_or_else(unknown)?.id;
         let (key, connections) = ((topic_id, PartitionIndex::new(request.partition)), connections(&plane));
         let sources = Sources::query(&plane, &connections, key, None).await.ok_or_else(unknown)?;

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use private_rpc::diagnosis::{BalancerStatus, NodeFacts, OpenTransaction, QuorumFacts, ReplicaFault};
+use private_rpc::diagnosis::{
+    BalancerStatus, IntegrityFacts, NodeFacts, OpenTransaction, QuorumFacts, ReplicaFault,
+};
 
 use crate::health::clocks::ClockOffset;
 
@@ -217,6 +219,11 @@ impl NodeObservation {
     pub fn faults(&self, kind: i8) -> impl Iterator<Item = &ReplicaFault> {
         let records = self.facts.iter().flat_map(|facts| &facts.records);
         records.flat_map(|records| &records.faults).filter(move |fault| fault.kind == kind)
+    }
+
+    /// Returns a broker's damage, repairs and scrub. Earlier releases do not report them.
+    pub fn integrity(&self) -> Option<&IntegrityFacts> {
+        self.facts.as_ref().ok()?.records.as_ref()?.integrity.as_ref()
     }
 
     pub(super) fn quorum(&self) -> Option<&QuorumFacts> {

@@ -1,7 +1,6 @@
 //! Checks for records that consumers cannot read, or that brokers retain without serving them.
 //!
-//! Invariant: no fix deletes a log, a segment or a committed record. A damaged replica is renamed, and only if another
-//! replica in the ISR can replace it.
+//! Invariant: no fix deletes a log, a segment or a committed record, or moves a damaged log, which a repair may need.
 
 use std::collections::BTreeMap;
 
@@ -188,7 +187,7 @@ fn check_faults(cluster: &ClusterObservation, node: &NodeObservation, report: &m
         for fault in node.faults(kind).take(DETAILED_MAX) {
             add(
                 format!("{} on broker {id} {state}: {}", name(fault), fault.error),
-                &fault_fix(cluster, id, fault),
+                &fault_fix(cluster, node, fault),
             );
         }
         let mut rest: Vec<String> = node.faults(kind).skip(DETAILED_MAX).map(name).collect();
@@ -199,7 +198,10 @@ fn check_faults(cluster: &ClusterObservation, node: &NodeObservation, report: &m
     }
 }
 
-fn fault_fix(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> String {
+fn fault_fix(cluster: &ClusterObservation, node: &NodeObservation, fault: &ReplicaFault) -> String {
+    let id = node.id;
+    // A log that cannot be opened has no damaged range.
+    let is_repairing = fault.resume_offset >= 0 && node.integrity().is_some_and(|it| it.damaged_replicas > 0);
     let ReplicaFault { topic, partition, resume_offset, .. } = fault;
     // Groups do not consume the coordinators' topics.
     let skip = match *resume_offset >= 0 && !topic.starts_with("__") {
@@ -222,8 +224,15 @@ fn fault_fix(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Str
             "if you need those records, copy the segments out of the remote storage before retention deletes them. `kastle log dump` reads them".to_owned()
         }
         (fault_kind::REPLICAS_DIFFER, _) => format!(
-            "keep both logs: each may have the only copy of some records. Copy {path} and the other replica to a safe \
-             place, and compare their segments with `kastle log dump`"
+            "keep all replicas, and do not reassign the partition yet: each may have the only copy of some records. Copy \
+             {path} and the same directory of each other replica to a place outside log.dirs. `kastle replicas verify \
+             {topic}` locates the difference. Then see \"Replicas that differ\" in docs/operations/repair.md"
+        ),
+        (fault_kind::CORRUPT | fault_kind::SEGMENT_MISSING, _) if is_repairing => format!(
+            "keep this log in place: broker {id} repairs it from any intact copy. Start the brokers that are down, add \
+             disk space if the repair waits for it, and check the disk. If no intact copy exists, restore the segment \
+             from a backup as in docs/operations/repair.md. Without a backup, `kastle replicas accept-loss \
+             {topic}:{partition} --dry-run` shows the lost offsets"
         ),
         (fault_kind::TIERING_UNSET, _) => format!(
             "set the topic's retention.ms and retention.bytes again, and then run `kastle topics alter {topic} --set \
@@ -235,9 +244,9 @@ fn fault_fix(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Str
              no longer existed: `kastle trash list` shows other copies. Restarting broker {id} ends this report"
         ),
         (_, Some(other)) => format!(
-            "broker {other} has another in-sync copy. Stop broker {id}, run `mv {path} {path}.{}-stray` on its machine, \
-             and start it: it copies the partition again, and retains the old log",
-            cluster.now
+            "keep this log in place: broker {other} has another in-sync copy, but it may have unknown damage. Upgrade \
+             brokers of earlier releases, and run `kastle replicas verify {topic}`, which starts the repair of any damage. \
+             If the problem remains, see \"Replace a replica\" in docs/operations/repair.md"
         ),
         (_, None) => format!(
             "keep this log: no other in-sync replica is known to be intact. Stop broker {id}, copy {path} to a safe \

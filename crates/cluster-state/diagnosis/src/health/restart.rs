@@ -32,6 +32,10 @@ pub struct HostedPartition {
     pub may_be_in_isr: bool,
     /// The number of in-sync replicas on other nodes.
     pub others_in_sync: usize,
+    /// The number of those that are damaged.
+    pub others_damaged: usize,
+    /// Whether the node's own replica is damaged.
+    pub is_damaged: bool,
 }
 
 /// The reason why a partition cannot spare a node.
@@ -39,6 +43,8 @@ pub struct HostedPartition {
 pub enum PartitionRisk {
     /// No other replica is known to have all records.
     LastCopy,
+    /// All other in-sync replicas are damaged, so the node may have the only intact copy of some records.
+    LastIntactCopy,
     /// Fewer in-sync replicas would remain than the partition needs.
     TooFewInSync {
         /// The number that it needs.
@@ -63,7 +69,7 @@ impl Outage {
 
     /// Returns the reason why a partition cannot spare the node.
     pub fn partition_risk(self, partition: HostedPartition) -> Option<PartitionRisk> {
-        let HostedPartition { replicas, min_isr, has_leader, may_be_in_isr, others_in_sync } = partition;
+        let HostedPartition { replicas, min_isr, has_leader, may_be_in_isr, others_in_sync, .. } = partition;
         let is_last_copy = match self {
             Self::Optional => may_be_in_isr && others_in_sync == 0,
             Self::Restart => false,
@@ -71,6 +77,11 @@ impl Outage {
         };
         if is_last_copy {
             return Some(PartitionRisk::LastCopy);
+        }
+        // If all replicas are damaged, no repair may ever end the wait.
+        let waits_for_repair = self != Self::Restart || (may_be_in_isr && !partition.is_damaged);
+        if waits_for_repair && others_in_sync > 0 && partition.others_damaged == others_in_sync {
+            return Some(PartitionRisk::LastIntactCopy);
         }
         let required = match self {
             Self::Optional => min_isr.min(replicas),
@@ -91,13 +102,35 @@ mod tests {
         let results = OUTAGES.map(|outage| match outage.partition_risk(partition) {
             None => "safe".to_owned(),
             Some(PartitionRisk::LastCopy) => "last copy".to_owned(),
+            Some(PartitionRisk::LastIntactCopy) => "last intact".to_owned(),
             Some(PartitionRisk::TooFewInSync { required }) => format!("needs {required}"),
         });
         assert_eq!(results.join(", "), expected, "{partition:?}");
     }
 
     fn in_isr(replicas: usize, min_isr: usize, others_in_sync: usize) -> HostedPartition {
-        HostedPartition { replicas, min_isr, has_leader: true, may_be_in_isr: true, others_in_sync }
+        HostedPartition {
+            replicas,
+            min_isr,
+            has_leader: true,
+            may_be_in_isr: true,
+            others_in_sync,
+            others_damaged: 0,
+            is_damaged: false,
+        }
+    }
+
+    #[test]
+    fn the_last_intact_replica_must_not_stop() {
+        let damaged =
+            |others_damaged, is_damaged| HostedPartition { others_damaged, is_damaged, ..in_isr(3, 2, 2) };
+        check(damaged(1, true), "safe, safe, safe");
+        check(damaged(2, false), "last intact, last intact, last intact");
+        check(damaged(2, true), "last intact, safe, last intact");
+        check(
+            HostedPartition { may_be_in_isr: false, ..damaged(2, false) },
+            "last intact, safe, last intact",
+        );
     }
 
     #[test]

@@ -45,7 +45,7 @@ fn node(id: i32) -> NodeObservation {
     }
 }
 
-fn healthy() -> ClusterObservation {
+pub(super) fn healthy() -> ClusterObservation {
     let address = |node| AddressObservation {
         node,
         listener: None,
@@ -125,7 +125,7 @@ fn a_broker_that_responds_decides_whether_it_is_degraded() {
 
 /// Returns the fix of the first problem with this code.
 #[track_caller]
-fn fix(change: impl FnOnce(&mut ClusterObservation), code: &str) -> String {
+pub(super) fn fix(change: impl FnOnce(&mut ClusterObservation), code: &str) -> String {
     let mut cluster = healthy();
     change(&mut cluster);
     let problems = diagnose(&cluster, &THRESHOLDS).problems;
@@ -397,7 +397,7 @@ fn a_corrupt_log_is_replaced_only_from_an_intact_replica_in_the_isr() {
         };
         fix(plant, "log-corrupt")
     };
-    assert!(advice(1, &[1, 2], |_| {}).contains("`mv '/my data/orders-0' '/my data/orders-0'.0-stray`"));
+    assert!(advice(1, &[1, 2], |_| {}).contains("broker 2 has another in-sync copy"));
     let hung = advice(1, &[1, 2], |it| {
         facts(it).degraded_brokers.push(DegradedBroker { broker_id: 2, reason: "hung".to_owned() });
     });
@@ -405,7 +405,7 @@ fn a_corrupt_log_is_replaced_only_from_an_intact_replica_in_the_isr() {
     for only_copy in
         [advice(1, &[1], |_| {}), advice(2, &[1, 2], |_| {}), advice(1, &[1, 2], stop), hung, unresponsive]
     {
-        assert!(only_copy.starts_with("keep this log"), "{only_copy}");
+        assert!(only_copy.starts_with("keep this log: no other"), "{only_copy}");
     }
 }
 

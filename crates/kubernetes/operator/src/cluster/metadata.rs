@@ -12,7 +12,7 @@ use client::features::FeatureLevels;
 use client::reassignments::{self, layout};
 use client::{ClusterClient, Destination, Error};
 use futures_util::future::join_all;
-use model::{NodeId, Offset, TopicName};
+use model::{NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
 use operator_plan::{ClusterState, Membership, PodPhase, PodState, QuorumState, VoterProgress, VoterState};
 use operator_resources::{Kastle, names};
 use record_schemas::metadata::MetadataVersion;
@@ -133,6 +133,17 @@ async fn describe(
         layout::read_metadata(&mut admin).await?
     };
     let facts = client::health::node_facts(&mut admin).await?;
+    let damaged = facts
+        .iter()
+        .flat_map(|it| &it.damaged_partitions)
+        .filter_map(|it| {
+            let name = TopicPartition {
+                topic: TopicName::new(&it.topic).ok()?,
+                partition: PartitionIndex::new(it.partition),
+            };
+            Some((name, it.brokers.iter().copied().filter_map(NodeId::from_wire).collect()))
+        })
+        .collect();
     let degraded = facts
         .into_iter()
         .flat_map(|it| it.degraded_brokers)
@@ -155,6 +166,7 @@ async fn describe(
         quorum: quorum_state(quorum),
         layout,
         degraded,
+        damaged,
         min_isr: min_isr.collect(),
         reassignments,
         dynamic_config: defaults

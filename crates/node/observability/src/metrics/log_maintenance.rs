@@ -1,4 +1,4 @@
-//! Metrics of log flushes, the log cleaner and follower lag.
+//! Metrics of log flushes, the log cleaner, verification, repair and follower lag.
 
 use std::fmt;
 
@@ -73,6 +73,44 @@ pub(super) fn cleaner(work: &LogMetricsInspection, writer: &mut MetricWriter<'_>
         ),
     ] {
         writer.gauge(&format!("kafka_log_logcleaner{name}"), help, value)?;
+    }
+    Ok(())
+}
+
+/// Writes the damage, its repairs and the scrub's progress.
+pub(super) fn integrity(work: &LogMetricsInspection, writer: &mut MetricWriter<'_>) -> fmt::Result {
+    let (it, repairs) = (&work.integrity, &work.repairs);
+    for (name, help, value) in [
+        (
+            "kastle_damaged_replicas",
+            "Replicas with damage that is not repaired yet",
+            saturating_i64(it.damaged_replicas),
+        ),
+        ("kastle_damaged_bytes", "Known size of the damaged ranges", saturating_i64(it.damaged_bytes)),
+        (
+            "kastle_scrub_age_seconds",
+            "Time since the end of the last complete scrub, or since startup if there was none",
+            saturating_i64(it.scrub_age.as_secs()),
+        ),
+        (
+            "kastle_scrub_remaining_replicas",
+            "Replicas that the running scrub has yet to verify",
+            saturating_i64(it.scrub_remaining_replicas),
+        ),
+    ] {
+        writer.gauge(name, help, value)?;
+    }
+    for (name, help, count) in [
+        ("kastle_damage_detections", "Times that an intact replica was found damaged", it.detections),
+        ("kastle_replica_differences", "Comparisons in which intact replicas differed", it.differences),
+        ("kastle_verified_bytes", "Bytes read by all verifications", it.verified_bytes),
+        ("kastle_scrub_bytes", "Bytes read by the scrub", it.scrubbed_bytes),
+        ("kastle_scrub_failures", "Logs that the scrub could not verify", it.scrub_failures),
+        ("kastle_repairs", "Completed repairs of a segment or a compacted part", repairs.completed),
+        ("kastle_repair_failures", "Abandoned repair attempts, which are retried", repairs.failed),
+        ("kastle_repair_bytes", "Bytes that repairs fetched from other copies", repairs.bytes_copied),
+    ] {
+        writer.counters(name, help, [], std::iter::once(([], count)))?;
     }
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! The details of one broker: its log directories with their largest partitions, its listeners, its configs, and
-//! whether it is safe to restart.
+//! The details of one broker: its log directories with their largest partitions, its damage and scrub, its listeners,
+//! its configs, and whether it is safe to restart.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -36,7 +36,16 @@ pub(super) struct BrokerQuery {
 pub(super) struct BrokerDetails {
     log_dirs: Option<Vec<LogDir>>,
     listeners: Option<Vec<Listener>>,
+    integrity: Option<Integrity>,
     notices: Vec<Notice>,
+}
+
+#[derive(Serialize)]
+struct Integrity {
+    damaged_replicas: i64,
+    repairs: i64,
+    scrub_age_ms: Option<i64>,
+    scrub_remaining_replicas: i64,
 }
 
 #[derive(Serialize)]
@@ -120,8 +129,15 @@ pub(super) async fn describe(
         // The cause names the broker's address.
         Some(error) => vec![Notice::new(error.code, format!("Broker {} did not respond.", query.id))],
     };
-    let listeners = facts.ok().flatten().map(|facts| listeners(&facts, query.id));
-    Ok(Json(BrokerDetails { log_dirs: log_dirs.ok(), listeners, notices }))
+    let facts = facts.ok().flatten();
+    let listeners = facts.as_ref().map(|facts| listeners(facts, query.id));
+    let integrity = facts.and_then(|it| it.records?.integrity).map(|it| Integrity {
+        damaged_replicas: it.damaged_replicas,
+        repairs: it.repairs,
+        scrub_age_ms: it.has_scrubbed.then_some(it.scrub_age_ms),
+        scrub_remaining_replicas: it.scrub_remaining_replicas,
+    });
+    Ok(Json(BrokerDetails { log_dirs: log_dirs.ok(), listeners, integrity, notices }))
 }
 
 async fn log_dirs(mut broker: ClusterClient, id: i32) -> ApiResult<Vec<LogDir>> {

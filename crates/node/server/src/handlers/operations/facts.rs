@@ -7,8 +7,8 @@ use config::Layers;
 use metadata::{ConfigResource, Endpoint, Image};
 use model::{ErrorCode, NodeId};
 use private_rpc::diagnosis::{
-    AdvertisedEndpoint, ConsoleFacts, DegradedBroker, DirectorySpace, ListenerCertificate, LoadReport,
-    NodeFacts, QuorumFacts, RestartCheck, SettingDifference,
+    AdvertisedEndpoint, ConsoleFacts, DamagedPartition, DegradedBroker, DirectorySpace, ListenerCertificate,
+    LoadReport, NodeFacts, QuorumFacts, RestartCheck, SettingDifference,
 };
 use private_rpc::operations::{
     CheckRestart, DescribeNode, Done, Identify, OperationError, OperationResult, ReportLoad,
@@ -107,7 +107,23 @@ fn collect(context: &NodeContext, ctx: &RequestContext) -> NodeFacts {
         controller_settings: controller_settings(context, &versioned.image),
         metadata_damage: context.controller.get().and_then(|it| it.quorum.damage()).into_iter().collect(),
         damaged_metadata_copies: damaged_metadata_copies(context),
+        damaged_partitions: damaged_partitions(context, &versioned.image),
     }
+}
+
+/// Lists all of them, because the operator's restarts depend on each. The size of a heartbeat limits their number.
+fn damaged_partitions(context: &NodeContext, image: &Image) -> Vec<DamagedPartition> {
+    if !context.broker.as_ref().is_some_and(|it| it.data.controller_stores_damage()) {
+        return Vec::new();
+    }
+    let all = image.damaged_partitions().filter_map(|(topic, index)| {
+        Some(DamagedPartition {
+            topic: image.topic_by_id(topic)?.name.to_string(),
+            partition: index.get(),
+            brokers: image.partition(topic, index)?.damaged_replicas().iter().map(|id| id.get()).collect(),
+        })
+    });
+    all.collect()
 }
 
 fn damaged_metadata_copies(context: &NodeContext) -> Vec<String> {

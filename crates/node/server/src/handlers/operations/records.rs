@@ -67,6 +67,7 @@ pub(super) fn collect(context: &NodeContext, image: &Image) -> RecordFacts {
         transactions: transactions.take(ENTRIES_MAX).collect(),
         trash,
         log_starts: broker.data.log_starts(),
+        integrity: Some(broker.data.integrity_facts()),
     }
 }
 
