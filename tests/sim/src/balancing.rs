@@ -87,7 +87,7 @@ impl Balancing {
         self.await_none(&format!("still has a replica on the lost node {lost}"), is_lacking).await;
     }
 
-    /// Waits until no partition is in a state. One with a flipped bit may need an operator.
+    /// Waits until no partition is in a state.
     async fn await_none(&self, state: &str, is_in_state: impl Fn(&PartitionRegistration) -> bool) {
         let deadline = Instant::now() + TIMEOUT;
         while let Some(name) = self.find(&is_in_state) {
@@ -101,10 +101,8 @@ impl Balancing {
     fn find(&self, is_selected: &dyn Fn(&PartitionRegistration) -> bool) -> Option<String> {
         let metadata = self.cluster.newest_metadata()?;
         metadata.image.topics().find_map(|topic| {
-            let mut selected = topic.partitions().filter(|(_, partition)| is_selected(partition));
-            let intact = selected
-                .find(|(index, _)| !self.monitor.borrow().is_flipped(topic.name.as_str(), index.get()));
-            intact.map(|(index, _)| format!("{}-{index}", topic.name))
+            let selected = topic.partitions().find(|(_, partition)| is_selected(partition));
+            selected.map(|(index, _)| format!("{}-{index}", topic.name))
         })
     }
 

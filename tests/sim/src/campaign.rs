@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use checker::coverage::{Coverage, Event, MinimumCoverage};
 
+use crate::damage::DamageFault;
 use crate::faults::FaultKind;
 use crate::migration::MigrationFault;
 use crate::mirroring::PromotionStep;
@@ -139,7 +140,10 @@ pub fn test_mutants(
         let migration_faults = campaign.options.migration_faults.clone().or(needed);
         let needed = required_action(mutant);
         let odd_fault = required_odd_fault(mutant);
+        let damage = required_damage(mutant);
         let options = RunOptions {
+            damage: campaign.options.damage || damage.is_some(),
+            damage_faults: campaign.options.damage_faults.clone().or(damage),
             odd_node: campaign.options.odd_node || odd_fault.is_some(),
             odd_faults: campaign.options.odd_faults.clone().or(odd_fault.map(|kind| vec![kind])),
             operator: campaign.options.operator || needed.is_some(),
@@ -221,6 +225,8 @@ fn needs_tiering(mutant: Mutant) -> bool {
             | Mutant::RemoteContentAssumed
             | Mutant::RecoveredTieringPurged
             | Mutant::UploadsAssumedPresent
+            | Mutant::UploadUnverified
+            | Mutant::UnsyncedSegmentListed
     )
 }
 
@@ -268,6 +274,18 @@ fn required_odd_fault(mutant: Mutant) -> Option<OddFault> {
     })
 }
 
+/// Returns the damage that exposes a mutant of verification or repair, or `None` for any other mutant.
+fn required_damage(mutant: Mutant) -> Option<Vec<DamageFault>> {
+    Some(match mutant {
+        Mutant::ReadSkipsDamage | Mutant::ChecksumUnchecked => vec![DamageFault::PayloadBit],
+        Mutant::UnsyncedSegmentListed => Vec::new(),
+        Mutant::RepairDigestUnchecked => vec![DamageFault::SourceAltered],
+        Mutant::UploadUnverified => vec![DamageFault::CachedEpochBit],
+        Mutant::ScrubReadsCache => vec![DamageFault::EpochBit],
+        _ => return None,
+    })
+}
+
 /// Returns the faults that expose a mutant of ZooKeeper mode, or `None` for any other mutant.
 fn required_migration_faults(mutant: Mutant) -> Option<Vec<MigrationFault>> {
     let kind = match mutant {
@@ -286,8 +304,13 @@ fn required_migration_faults(mutant: Mutant) -> Option<Vec<MigrationFault>> {
 /// Returns the faults that a mutant needs, for those that random faults rarely expose.
 fn required_faults(mutant: Mutant) -> Option<Vec<FaultKind>> {
     match mutant {
-        // A replica must be rebuilt from a log that has a flipped bit.
-        Mutant::ChecksumUnchecked => Some(vec![FaultKind::BitFlip, FaultKind::DiskLost]),
+        // A follower must catch up from a log that has a flipped bit.
+        Mutant::ChecksumUnchecked => Some(vec![FaultKind::KillOne]),
+        Mutant::UnsyncedSegmentListed => Some(vec![FaultKind::PowerOne]),
+        Mutant::ReadSkipsDamage
+        | Mutant::RepairDigestUnchecked
+        | Mutant::UploadUnverified
+        | Mutant::ScrubReadsCache => Some(Vec::new()),
         // Voters know each other's directories only in a dynamic quorum.
         Mutant::ReplacedDiskVotes => Some(vec![FaultKind::DiskLost, FaultKind::VoterLeaves]),
         Mutant::VoterChangeAckedEarly
@@ -369,7 +392,12 @@ pub fn minimums(seeds: u64) -> MinimumCoverage {
         faults: if seeds >= 100 {
             FaultKind::ALL
                 .iter()
-                .filter(|kind| !matches!(kind, FaultKind::MajorityLost | FaultKind::MetadataDamaged))
+                .filter(|kind| {
+                    !matches!(
+                        kind,
+                        FaultKind::MajorityLost | FaultKind::MetadataDamaged | FaultKind::ReplicaDamaged
+                    )
+                })
                 .map(ToString::to_string)
                 .collect()
         } else {
@@ -427,6 +455,28 @@ pub fn restore_minimums(seeds: u64) -> MinimumCoverage {
     let mut required = odd_node_minimums(seeds);
     required.events.extend([(Event::TopicRestored, seeds / 5), (Event::RestoredInPlace, seeds / 5)]);
     required
+}
+
+/// Like [`minimums`], for a campaign with damaged replicas.
+pub fn damage_minimums(seeds: u64) -> MinimumCoverage {
+    let per_seed = [
+        (Event::LeaderDamaged, 0.2),
+        (Event::StoppedReplicaDamaged, 0.3),
+        (Event::SecondReplicaDamaged, 0.01),
+        (Event::CompactedDamaged, 0.05),
+        (Event::TransactionalDamaged, 0.1),
+        (Event::TieredDamaged, 0.1),
+        (Event::InternalDamaged, 0.1),
+        (Event::MetadataLogDamaged, 0.03),
+        (Event::DamageReported, 1.0),
+        (Event::DamageEnded, 2.0),
+        (Event::AckedSend, 50.0),
+    ];
+    MinimumCoverage {
+        events: per_seed.iter().map(|&(event, rate)| (event, (rate * seeds as f64) as u64)).collect(),
+        faults: DamageFault::ALL.iter().filter(|_| seeds >= 100).map(ToString::to_string).collect(),
+        ..MinimumCoverage::default()
+    }
 }
 
 /// Like [`minimums`], for a campaign with the schema registry.

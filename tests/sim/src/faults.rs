@@ -7,6 +7,7 @@
 mod inject;
 pub mod kind;
 mod majority_lost;
+mod replicas;
 mod split;
 mod standalone;
 mod voters;
@@ -89,8 +90,8 @@ pub struct Nemesis {
     recovering: BTreeSet<NodeId>,
     /// Nodes whose next sync will fail.
     failing: BTreeSet<NodeId>,
-    /// Whether any bit has been flipped. Flips are never healed.
-    flipped: bool,
+    /// When the files of the damaged replicas were last read.
+    repairs_checked: Instant,
     /// When the removal of a voter was last requested.
     removal_sent: Option<Instant>,
 }
@@ -142,7 +143,7 @@ impl Nemesis {
             log,
             recovering: BTreeSet::new(),
             failing: BTreeSet::new(),
-            flipped: false,
+            repairs_checked: Instant::now(),
             removal_sent: None,
         }
     }

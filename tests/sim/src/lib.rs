@@ -7,6 +7,7 @@
 pub mod balancing;
 pub mod campaign;
 pub mod cluster;
+pub mod damage;
 pub mod faults;
 mod kinds;
 pub mod layout;

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::fmt::{self, Write};
 use std::sync::Once;
 
-use model::NodeId;
+use model::{NodeId, Offset};
 use tokio::time::Instant;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
@@ -21,7 +21,26 @@ const REPLACE: &str = "kastle quorum replace ";
 /// The words with which a log line reports remote records that belong to another history of the log.
 const DIVERGENCES: [&str; 2] = ["diverge", "written by another leader"];
 
+/// The starts of the log lines that report damage.
+const DAMAGE: [&str; 4] =
+    ["a log is damaged", "the metadata log is damaged", "the metadata log was damaged", DIFFERENCE];
+const DIFFERENCE: &str = "intact replicas have different records";
+
+/// A log line that reports damage.
+#[derive(Debug)]
+pub(crate) struct DamageReport {
+    /// The message and the values of its fields.
+    pub line: String,
+    /// The partition, or `None` for the metadata log.
+    pub partition: Option<String>,
+    /// The first affected offset.
+    pub from: Option<Offset>,
+    /// Whether it reports replicas that differ, of which either may be at fault.
+    pub is_difference: bool,
+}
+
 thread_local! {
+    static DAMAGE_REPORTS: RefCell<Vec<DamageReport>> = const { RefCell::new(Vec::new()) };
     static START: Cell<Option<Instant>> = const { Cell::new(None) };
     static REPORTS: RefCell<Vec<(Instant, String)>> = const { RefCell::new(Vec::new()) };
     static ADVICE: RefCell<Vec<(Instant, NodeId)>> = const { RefCell::new(Vec::new()) };
@@ -52,6 +71,11 @@ pub(crate) fn take_reports() -> Vec<(Instant, String)> {
     REPORTS.take()
 }
 
+/// Takes the log lines on this thread that reported damage.
+pub(crate) fn take_damage() -> Vec<DamageReport> {
+    DAMAGE_REPORTS.take()
+}
+
 /// Marks the start of the run on this thread.
 pub(crate) fn start_clock() {
     START.set(Some(Instant::now()));
@@ -74,6 +98,21 @@ impl<S: Subscriber> Layer<S> for AdviceLayer {
         event.record(&mut |_: &Field, value: &dyn fmt::Debug| write!(line, "{value:?} ").expect("memory"));
         if let Some(node) = advised(&line) {
             ADVICE.with_borrow_mut(|advice| advice.push((Instant::now(), node)));
+        }
+        if DAMAGE.iter().any(|words| line.starts_with(words)) {
+            let (mut partition, mut from) = (None, None);
+            event.record(&mut |field: &Field, value: &dyn fmt::Debug| match field.name() {
+                "partition" => partition = Some(format!("{value:?}")),
+                "from" => from = format!("{value:?}").parse().ok().map(Offset::new),
+                _ => {}
+            });
+            let report = DamageReport {
+                line: line.clone(),
+                partition,
+                from,
+                is_difference: line.starts_with(DIFFERENCE),
+            };
+            DAMAGE_REPORTS.with_borrow_mut(|reports| reports.push(report));
         }
         if DIVERGENCES.iter().any(|words| line.contains(words)) {
             REPORTS.with_borrow_mut(|reports| reports.push((Instant::now(), line)));

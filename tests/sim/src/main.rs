@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use kastle_sim::campaign::{
-    Campaign, CampaignProgress, MutantResult, balancer_minimums, migration_minimums, minimums,
-    mirror_minimums, odd_node_minimums, operator_minimums, restore_minimums, schema_minimums, test_mutants,
+    Campaign, CampaignProgress, MutantResult, balancer_minimums, damage_minimums, migration_minimums,
+    minimums, mirror_minimums, odd_node_minimums, operator_minimums, restore_minimums, schema_minimums,
+    test_mutants,
 };
 use kastle_sim::faults::FaultKind;
 use kastle_sim::mutant::Mutant;
@@ -50,6 +51,12 @@ struct Args {
     /// Run the balancer in automatic mode, and lose a broker for good in the end.
     #[arg(long, conflicts_with_all = ["idle", "zookeeper", "operator", "schemas", "mirror"])]
     balance: bool,
+    /// Damage replicas and metadata logs wherever one intact copy remains.
+    #[arg(long, conflicts_with_all = ["idle", "zookeeper", "operator", "schemas", "mirror", "odd_node"])]
+    damage: bool,
+    /// Inject only this damage, for example `--damage-faults epoch-bit,segment-missing`, or `none`.
+    #[arg(long, value_delimiter = ',', requires = "damage")]
+    damage_faults: Vec<String>,
     /// Give one node at a time a wrong clock, file or disk, while records expire.
     #[arg(long, conflicts_with_all = ["shares", "idle", "zookeeper", "operator", "schemas", "mirror", "balance"])]
     odd_node: bool,
@@ -127,6 +134,10 @@ fn campaign(args: &Args) -> Result<Campaign, String> {
             "--odd-node cannot be combined with the fault {kind}, which makes a second node odd"
         ));
     }
+    let keeps_copies = |kind: &FaultKind| kind.suits_operator() || FaultKind::DAMAGE_FAULTS.contains(kind);
+    if let Some(kind) = faults.iter().flatten().find(|kind| args.damage && !keeps_copies(kind)) {
+        return Err(format!("--damage cannot be combined with the fault {kind}, which can lose data"));
+    }
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Ok(Campaign {
         first: args.seed.unwrap_or(0),
@@ -143,6 +154,8 @@ fn campaign(args: &Args) -> Result<Campaign, String> {
             schemas: args.schemas,
             mirror: args.mirror,
             balance: args.balance,
+            damage: args.damage,
+            damage_faults: parse_kinds(&args.damage_faults)?,
             odd_node: args.odd_node,
             restores: args.restores,
             odd_faults: parse_kinds(&args.odd_faults)?,
@@ -208,6 +221,7 @@ fn run_seeds(campaign: &Campaign, trace: bool) -> bool {
     let has_all_faults = options.faults.is_none()
         && options.migration_faults.is_none()
         && options.actions.is_none()
+        && options.damage_faults.is_none()
         && options.odd_faults.is_none();
     let needs_coverage = report.seeds >= COVERAGE_SEEDS_MIN && has_all_faults && !options.is_idle;
     let required = match options {
@@ -215,6 +229,7 @@ fn run_seeds(campaign: &Campaign, trace: bool) -> bool {
         RunOptions { operator: true, .. } => operator_minimums(report.seeds),
         RunOptions { schemas: true, .. } => schema_minimums(report.seeds),
         RunOptions { mirror: true, .. } => mirror_minimums(report.seeds),
+        RunOptions { damage: true, .. } => damage_minimums(report.seeds),
         RunOptions { balance: true, .. } => balancer_minimums(report.seeds),
         RunOptions { restores: true, .. } => restore_minimums(report.seeds),
         RunOptions { odd_node: true, .. } => odd_node_minimums(report.seeds),

@@ -134,6 +134,7 @@ impl Standby {
     pub(crate) fn finish(&self) {
         let Sites { source_monitor, source_faults, local, monitor, faults, coverage, .. } = &self.sites;
         monitor.borrow_mut().check_images(local);
+        monitor.borrow_mut().check_damage_reports(local);
         let (verdict, mut source) =
             (monitor.borrow_mut().verdict(&faults.borrow(), false), source_monitor.borrow_mut());
         verdict.violations.into_iter().for_each(|it| source.report(format!("standby: {it}")));

@@ -1,5 +1,7 @@
 //! Observes every node after each of its steps, and feeds the checkers and the trace.
 
+mod replicas;
+
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -16,13 +18,14 @@ use tokio::time::Instant;
 use world::trace;
 
 use crate::cluster::{SimCluster, StepHook};
+use crate::damage::DamageHistory;
 use crate::faults::{FaultKind, FaultLog};
 use crate::logs;
 use crate::observe::{NodeLogs, NodeObserver};
 use crate::spec::SimClusterSpec;
 use crate::verdict;
 use crate::workload::queue::FinalRead;
-use crate::workload::record::{SharedHistory, offsets_partition, states_partition};
+use crate::workload::record::{SharedHistory, states_partition};
 
 /// The partition on which records are deleted.
 const TRIMMED: &str = "trimmed-0";
@@ -40,6 +43,8 @@ pub trait ViewChecker {
 
 /// The observed state of a run.
 pub struct RunMonitor {
+    /// The injected and the reported damage.
+    pub(crate) damage: DamageHistory,
     start_time: Instant,
     observers: BTreeMap<NodeId, NodeObserver>,
     invariants: Invariants,
@@ -74,6 +79,7 @@ impl RunMonitor {
     pub fn new(start_time: Instant, spec: &SimClusterSpec) -> Self {
         Self {
             start_time,
+            damage: DamageHistory::default(),
             observers: BTreeMap::new(),
             invariants: Invariants::new(),
             coverage: Coverage::default(),
@@ -116,6 +122,7 @@ impl RunMonitor {
     /// Observes a node after a step. `node` is `None` before the node has started and after it has ended.
     pub fn on_step(&mut self, id: NodeId, node: Option<&Node>) {
         self.count_steps(id);
+        self.observe_damage_reports(id, node);
         let at = self.now();
         let Some(node) = node else {
             if self.observers.remove(&id).is_some() {
@@ -175,12 +182,11 @@ impl RunMonitor {
         }
     }
 
-    /// Records damage to one partition of a node, or to all. [`Self::restored`] records the recovery.
-    pub fn record_damage(&mut self, node: NodeId, damage: DiskDamage, partition: Option<TopicPartition>) {
+    /// Records a loss of data on a node. [`Self::restored`] records the recovery.
+    pub fn record_damage(&mut self, node: NodeId, damage: DiskDamage) {
         let span = TimeSpan { from: self.now(), until: None };
-        self.durability_faults.damage_events.push(DamageEvent { node, damage, partition, span });
+        self.durability_faults.damage_events.push(DamageEvent { node, damage, span });
         match damage {
-            DiskDamage::BitsFlipped => self.invariants.set_damaged(node, true),
             DiskDamage::DiskLost => self.invariants.lost_disk(node),
             DiskDamage::PowerLost | DiskDamage::SyncFailed | DiskDamage::LogsLost => {}
         }
@@ -241,12 +247,10 @@ impl RunMonitor {
         self.voters.as_ref().map_or(0, VoterHistory::acknowledged)
     }
 
-    /// Records that a node has rejoined all its ISRs. Flipped bits stay flipped.
+    /// Records that a node has rejoined all its ISRs.
     pub fn restored(&mut self, node: NodeId) {
         let now = self.now();
-        let open = |event: &&mut DamageEvent| {
-            event.node == node && event.span.until.is_none() && event.damage != DiskDamage::BitsFlipped
-        };
+        let open = |event: &&mut DamageEvent| event.node == node && event.span.until.is_none();
         self.durability_faults
             .damage_events
             .iter_mut()
@@ -281,39 +285,17 @@ impl RunMonitor {
         self.violations.push(description);
     }
 
-    /// Whether a bit was flipped in any replica of this partition. Consumers and followers cannot read past
-    /// it: as in Kafka, such a replica needs an operator.
-    pub fn is_flipped(&self, topic: &str, partition: i32) -> bool {
-        let flipped = self
-            .durability_faults
-            .damage_events
-            .iter()
-            .filter(|event| event.damage == DiskDamage::BitsFlipped);
-        let mut logs = flipped.filter_map(|event| event.partition.as_ref());
-        logs.any(|log| log.topic.as_str() == topic && log.partition.get() == partition)
-    }
-
-    /// Checks that the final read reached the end of every log, unless the log has a flipped bit. Missing
-    /// records are reported by the history checkers.
+    /// Checks that the final read reached the end of every log. Missing records are reported by the history checkers.
     pub fn check_final_read(&mut self, final_read: &FinalRead) {
         for ((topic, index), (end, position)) in &final_read.unread {
-            if !self.is_flipped(topic, *index) {
-                self.report(format!("{topic}-{index} was read to {position:?}, but ends at {end:?}"));
-            }
+            self.report(format!("{topic}-{index} was read to {position:?}, but ends at {end:?}"));
         }
-        let offsets = offsets_partition();
-        let is_stuck = self.is_flipped(offsets.topic.as_str(), offsets.partition.get());
         for ((topic, index), at) in &final_read.behind {
-            if !is_stuck && !self.is_flipped(topic, *index) {
-                self.report(format!("the group did not reach the end of {topic}-{index}; it is at {at:?}"));
-            }
+            self.report(format!("the group did not reach the end of {topic}-{index}; it is at {at:?}"));
         }
-        let states = states_partition();
-        let is_stuck = is_stuck || self.is_flipped(states.topic.as_str(), states.partition.get());
         // Lost share state is not reinitialized until the group's offsets are reset.
-        let is_stuck = is_stuck || !self.guarantees().loss_windows(&states).is_empty();
-        for (topic, index) in &final_read.undrained {
-            if !is_stuck && !self.is_flipped(topic, *index) {
+        if !self.may_have_lost(&states_partition()) {
+            for (topic, index) in &final_read.undrained {
                 self.report(format!("the share group did not reach the end of {topic}-{index}"));
             }
         }

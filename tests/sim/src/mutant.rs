@@ -247,4 +247,14 @@ mutants! {
     MoveIgnoresRacks,
     /// The balancer repairs partitions although many brokers are missing.
     MoveIgnoresOutage,
+    /// A read continues after known damage.
+    ReadSkipsDamage,
+    /// A log's manifest lists batches that are not synced.
+    UnsyncedSegmentListed,
+    /// A repaired segment is installed although it lacks the manifest's digest.
+    RepairDigestUnchecked,
+    /// A segment is uploaded without a verification.
+    UploadUnverified,
+    /// The scrub reads the page cache instead of the device.
+    ScrubReadsCache,
 }

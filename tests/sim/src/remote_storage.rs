@@ -13,13 +13,7 @@ use crate::cluster::SimCluster;
 use crate::workload::record::Histories;
 
 /// Returns leaked and missing objects. Objects of deleted topics are ignored, because they are removed later.
-/// Leaks are also ignored where `is_flipped` reports a corrupt log, whose leader may be unable to write a
-/// manifest.
-pub fn violations(
-    cluster: &SimCluster,
-    histories: &Histories,
-    is_flipped: impl Fn(&str, i32) -> bool,
-) -> Vec<String> {
+pub fn violations(cluster: &SimCluster, histories: &Histories) -> Vec<String> {
     let Some(metadata) = cluster.newest_metadata() else { return Vec::new() };
     let since = |at: tokio::time::Instant| Millis::default().after(at.duration_since(cluster.start_time));
     let (objects, mut folders) = (cluster.store.objects(), BTreeMap::<&str, Vec<StoredObject<'_>>>::new());
@@ -47,10 +41,7 @@ pub fn violations(
             let Some((folder, objects)) = folders.iter().find(|(folder, _)| folder.ends_with(&suffix)) else {
                 continue;
             };
-            let failed = match is_flipped(topic.name.as_str(), index.get()) {
-                true => Some(Millis::new(u64::MAX)),
-                false => cluster.store.failed_removal(folder).map(since),
-            };
+            let failed = cluster.store.failed_removal(folder).map(since);
             violations.extend(check_objects(&format!("{}-{index}", topic.name), objects, failed, desired));
         }
     }

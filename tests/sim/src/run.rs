@@ -19,7 +19,7 @@ use std::time::Duration;
 use checker::coverage::{Coverage, Event};
 use model::NodeId;
 pub use options::RunOptions;
-use options::{choose_faults, choose_spec};
+use options::{add_damage, choose_faults, choose_spec};
 use server::{Stall, StallCause};
 use tokio::runtime::{Builder, RngSeed};
 use tokio::task::LocalSet;
@@ -133,6 +133,7 @@ pub fn run(seed: u64, options: &RunOptions) -> RunOutcome {
     // Discard the log lines that an earlier run has left.
     logs::take_advice();
     logs::take_reports();
+    logs::take_damage();
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_be_bytes());
     let mut builder = Builder::new_current_thread();
@@ -189,6 +190,7 @@ impl SimRun {
             true => Some(mirroring::choose_faults(&mut rng)),
             false => choose_faults(&spec, &mut rng),
         });
+        let kinds = kinds.map(|kinds| add_damage(&spec, kinds));
         let network = SimNetwork::new(rng.u64(..), spec.links);
         let monitor = Rc::new(RefCell::new(RunMonitor::new(start_time, &spec)));
         let cluster = Rc::new(SimCluster::new(rng.u64(..), spec, network, RunMonitor::hook(&monitor)));
@@ -286,6 +288,13 @@ impl SimRun {
             _ => self.nemesis.run(Instant::now() + self.length).await,
         }
         self.give_up_lost_partitions().await;
+        // The check of the balancer stops two brokers, which may have the only intact copy.
+        if balancing.is_some()
+            && self.nemesis.has_damage(None)
+            && self.await_healthy(CONVERGE_TIMEOUT, "a healed cluster").await
+        {
+            self.nemesis.await_intact(false).await;
+        }
         if let Some(balancing) = balancing {
             Box::pin(
                 balancing
@@ -313,6 +322,7 @@ impl SimRun {
             self.monitor.borrow_mut().check_final_read(&final_read);
             self.await_healthy(CONVERGE_TIMEOUT, "the idle cluster").await;
             self.await_store_cleanup().await;
+            self.nemesis.await_intact(self.migration.is_none()).await;
             if let Some(standby) = &mut self.standby {
                 Box::pin(standby.complete()).await;
             }
@@ -363,13 +373,11 @@ impl SimRun {
         loop {
             self.restart_unregistered(&mut restarted);
             let mut problems = {
-                let monitor = self.monitor.borrow();
                 let current = self.cluster.newest_metadata();
                 self.cluster.health_problems(|topic, partition| {
-                    monitor.is_flipped(topic, partition)
-                        || initial.as_ref().zip(current.as_ref()).is_some_and(|(initial, current)| {
-                            lacks_only_a_new_copy([&initial.image, &current.image], topic, partition)
-                        })
+                    initial.as_ref().zip(current.as_ref()).is_some_and(|(initial, current)| {
+                        lacks_only_a_new_copy([&initial.image, &current.image], topic, partition)
+                    })
                 })
             };
             if let Some(migration) = &self.migration {
@@ -412,10 +420,7 @@ impl SimRun {
     async fn lasting_stalls(&self) -> Vec<Stall> {
         let deadline = Instant::now() + RESUME_TIMEOUT;
         loop {
-            let mut stalls = remote_storage::stalls(&self.cluster);
-            stalls.retain(|it| {
-                !self.monitor.borrow().is_flipped(it.partition.topic.as_str(), it.partition.partition.get())
-            });
+            let stalls = remote_storage::stalls(&self.cluster);
             if stalls.is_empty() || Instant::now() >= deadline {
                 return stalls;
             }
@@ -429,9 +434,7 @@ impl SimRun {
             let monitor = self.monitor.borrow();
             let history = monitor.history();
             let history = history.lock().expect("the lock is not poisoned");
-            remote_storage::violations(&self.cluster, &history, |topic, partition| {
-                monitor.is_flipped(topic, partition)
-            })
+            remote_storage::violations(&self.cluster, &history)
         };
         let mut violations = current_violations();
         if !violations.is_empty() {
@@ -465,6 +468,7 @@ impl SimRun {
         self.standby.iter().for_each(Standby::finish);
         let trace = trace::finish();
         let mut monitor = self.monitor.borrow_mut();
+        monitor.check_damage_reports(&self.cluster);
         for panic in panics::collected() {
             monitor.report(format!("panicked: {panic}"));
         }

@@ -13,6 +13,7 @@ use config::{NodeConfig, Properties};
 use model::{NodeId, Timestamp};
 use world::network::LinkQuality;
 
+use crate::damage::DamageFault;
 use crate::layout::{DATA_DIR, DiskLayout};
 
 /// One seed in this many uses compaction.
@@ -61,6 +62,13 @@ const SHARING: &str = "share.coordinator.state.topic.num.partitions=1\n\
 /// simulation injects each node's store.
 const TIERING: &str = "remote.log.storage.system.enable=true\nremote.log.storage.location=/none\n\
     remote.log.manager.task.interval.ms=500\nlog.retention.check.interval.ms=1000\n";
+
+/// A pass of the scrub takes a fraction of a second.
+const SCRUBBING: &str = "log.scrub.max.bytes.per.second=1073741824\n";
+/// Every run has a few passes, which must find nothing without a fault.
+const SCRUB_INTERVAL: &str = "log.scrub.interval.ms=20000\n";
+/// Damage is found within seconds, and the digests of active segments are stored often.
+const DAMAGE_INTERVALS: &str = "log.scrub.interval.ms=5000\nlog.flush.offset.checkpoint.interval.ms=2000\n";
 
 /// A change of the retention takes effect soon.
 const RETENTION_CHECKS: &str = "log.retention.check.interval.ms=1000\n";
@@ -168,6 +176,8 @@ pub struct SimClusterSpec {
     pub file_retention: Option<Duration>,
     /// Whether the balancer is in automatic mode. Otherwise it is off.
     pub balances: bool,
+    /// The kinds of damage. Present if replicas are damaged wherever one intact copy remains.
+    pub damage_faults: Option<Vec<DamageFault>>,
     /// The number of racks, or 0 if the brokers have none.
     pub racks: i32,
     /// Whether this is the second cluster of a run, which mirrors the first.
@@ -210,6 +220,7 @@ impl SimClusterSpec {
             has_stale_watermarks: false,
             file_retention: None,
             balances: false,
+            damage_faults: None,
             racks: 0,
             is_standby: false,
             layout: DiskLayout::default(),
@@ -264,6 +275,23 @@ impl SimClusterSpec {
                 metadata_dir: Some(DATA_DIR.to_owned()),
             },
             ..spec
+        }
+    }
+
+    /// Returns this cluster for a run with damaged replicas. The metadata log has its own volume.
+    pub fn with_damage(self, faults: Vec<DamageFault>, rng: &mut fastrand::Rng) -> Self {
+        let log_dirs =
+            ["/first", "/second"].into_iter().take(self.layout.log_dirs.len()).map(str::to_owned).collect();
+        Self {
+            voters: 3,
+            compacts: rng.bool(),
+            tiered: rng.u8(..3) == 0,
+            has_default_timeouts: false,
+            removes_logs: false,
+            has_slow_links: false,
+            damage_faults: Some(faults),
+            layout: DiskLayout { log_dirs, metadata_dir: Some(DATA_DIR.to_owned()) },
+            ..self
         }
     }
 
@@ -431,6 +459,7 @@ impl SimClusterSpec {
         let splitting = if self.splits { SPLITTING } else { "" };
         let registry = if self.has_registry { "schema.registry.listener=:8081\n" } else { "" };
         let balancing = if self.balances { BALANCING } else { "balancer.mode=off\n" };
+        let intervals = if self.damage_faults.is_some() { DAMAGE_INTERVALS } else { SCRUB_INTERVAL };
         let rack =
             id.get().checked_rem(self.racks).map(|rack| format!("broker.rack={rack}\n")).unwrap_or_default();
         let extra = Vec::from_iter(extra.iter().map(|(key, value)| format!("{key}={value}\n"))).concat();
@@ -447,7 +476,7 @@ impl SimClusterSpec {
              transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=3\n\
              transaction.abort.timed.out.transaction.cleanup.interval.ms=1000\n\
              group.initial.rebalance.delay.ms=100\n{splitting}{compacting}{sharing}{tiering}{retention}{registry}\
-             {zookeeper}{balancing}{rack}{extra}"
+             {zookeeper}{balancing}{SCRUBBING}{intervals}{rack}{extra}"
         );
         let properties = Properties::parse("sim.properties", text.as_bytes()).expect("well-formed");
         NodeConfig::from_properties(&properties).unwrap_or_else(|error| panic!("{error}"))

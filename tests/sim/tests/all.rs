@@ -2,6 +2,7 @@
 //! other cores idle.
 
 mod balancer;
+mod damage;
 mod invariants;
 mod kinds;
 mod migration;

@@ -232,7 +232,9 @@ impl Repair {
             None if !self.kept.is_empty() && self.check.actual.size != self.view.size => {
                 Err(RepairError::Differs)
             }
-            None if !self.check.has_passed() => Err(RepairError::Differs),
+            None if !self.check.has_passed() && !model::is_planted!(RepairDigestUnchecked) => {
+                Err(RepairError::Differs)
+            }
             None => {
                 self.close_segment(self.view.offsets.end)?;
                 self.view.disk.sync_dir(&self.view.dir).map_err(LogError::io("sync", &self.view.dir))?;

@@ -8,9 +8,9 @@
 //!    replica that has them. A node that lost its tail counts as affected until it has rejoined every ISR,
 //!    because only then is its copy restored. A failed fsync drops dirty pages and counts the same way.
 //! 4. With a power loss on more nodes, only topics with **`flush.messages=1`** keep the guarantee, because
-//!    their acknowledged records were on disk. Lost disks, lost logs and flipped bits cost those topics a
-//!    replica too. A reader detects a **flipped bit** by the checksum, and cannot advance while that replica
-//!    leads.
+//!    their acknowledged records were on disk. Lost disks and lost logs cost those topics a replica too.
+//!    **Damaged files** weaken nothing, because an intact copy always remains. Until their repair, a reader may
+//!    get a batch with a wrong checksum, which it fetches again.
 //! 5. An **unclean election** loses the records that the elected replica lacks. Enabling it accepts that
 //!    risk.
 //!
@@ -60,8 +60,6 @@ pub enum DiskDamage {
     PowerLost,
     /// An fsync failed, and the dirty pages were dropped.
     SyncFailed,
-    /// Bits flipped in partition logs. Damage to the metadata counts as [`DiskDamage::DiskLost`].
-    BitsFlipped,
     /// Partition logs were removed, and the metadata is intact.
     LogsLost,
     /// The whole disk was lost.
@@ -75,8 +73,6 @@ pub struct DamageEvent {
     pub node: NodeId,
     /// The kind of damage.
     pub damage: DiskDamage,
-    /// The only affected partition, or `None` for all partitions of the node.
-    pub partition: Option<TopicPartition>,
     /// From the fault until the node had rejoined the ISR of all its partitions.
     pub span: TimeSpan,
 }
@@ -91,6 +87,8 @@ pub struct DurabilityFaults {
     pub damage_events: Vec<DamageEvent>,
     /// Partitions with an unclean leader election, each until it had fully recovered.
     pub unclean_elections: Vec<(TopicPartition, TimeSpan)>,
+    /// Partitions with a damaged replica, each until its repair.
+    pub corruptions: Vec<(TopicPartition, TimeSpan)>,
     /// Whether the whole cluster was restored from a backup.
     pub is_restored: bool,
 }
@@ -129,9 +127,7 @@ impl Guarantees {
     /// Computes the guarantees under `faults`. A topic that is not in `topics` gets the weakest ones.
     pub fn new(faults: DurabilityFaults, topics: BTreeMap<TopicName, TopicGuarantees>) -> Self {
         let is_lost = |event: &&DamageEvent| {
-            event.damage == DiskDamage::DiskLost
-                && faults.voters.contains(&event.node)
-                && event.partition.is_none()
+            event.damage == DiskDamage::DiskLost && faults.voters.contains(&event.node)
         };
         let lost: Vec<&DamageEvent> = faults.damage_events.iter().filter(is_lost).collect();
         let majority = faults.voters.len() / 2 + 1;
@@ -153,18 +149,13 @@ impl Guarantees {
             flushes: false,
             retention_bytes: None,
         });
-        let loses_data = |event: &&DamageEvent| {
-            let is_here = event.partition.as_ref().is_none_or(|affected| affected == partition);
-            is_here && event.damage.loses_data(topic.flushes)
-        };
+        let loses_data = |event: &&DamageEvent| event.damage.loses_data(topic.flushes);
         let mut losses = simultaneous(
             self.faults.damage_events.iter().filter(loses_data).collect(),
             topic.min_insync.max(1),
         );
         let unclean = self.faults.unclean_elections.iter().filter(|(affected, _)| affected == partition);
         losses.extend(unclean.map(|(_, span)| *span));
-        // While the corrupt replica leads, readers cannot advance past the corruption.
-        losses.extend(self.flips(partition).map(|event| event.span));
         losses.extend(self.metadata_lost.map(|from| TimeSpan { from, until: None }));
         merged(losses)
     }
@@ -179,14 +170,9 @@ impl Guarantees {
         self.topics.get(topic)?.retention_bytes
     }
 
-    /// Returns the bit flips in the partition's own logs. A reader must reject the corrupt data.
-    pub fn flips<'a>(&'a self, partition: &'a TopicPartition) -> impl Iterator<Item = &'a DamageEvent> {
-        let is_flip = |event: &&DamageEvent| event.damage == DiskDamage::BitsFlipped;
-        self.faults
-            .damage_events
-            .iter()
-            .filter(is_flip)
-            .filter(move |event| event.partition.as_ref() == Some(partition))
+    /// Returns the periods in which a reader of the partition may get a wrong checksum.
+    pub fn corruptions(&self, partition: &TopicPartition) -> Vec<TimeSpan> {
+        self.faults.corruptions.iter().filter(|(name, _)| name == partition).map(|(_, span)| *span).collect()
     }
 
     /// Whether `at` is within a loss window of the partition.
@@ -268,7 +254,7 @@ impl DiskDamage {
         match self {
             // With `flush.messages=1`, every acknowledged record was on disk.
             Self::PowerLost | Self::SyncFailed => !flushes,
-            Self::BitsFlipped | Self::LogsLost | Self::DiskLost => true,
+            Self::LogsLost | Self::DiskLost => true,
         }
     }
 }

@@ -12,6 +12,9 @@ use std::fmt;
 
 use model::{ErrorCode, LeaderEpoch, Millis, Offset, TopicName, TopicPartition};
 
+/// The reason of an [`OpKind::Corrupt`] for a batch that fails its CRC.
+pub const WRONG_CHECKSUM: &str = "a wrong checksum";
+
 /// Index of an operation in the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OpId(u32);

@@ -8,7 +8,7 @@
 //!
 //! Each submodule states its invariants and when they are suspended. There are two reasons to suspend one. A
 //! partition is *lossy* while data loss is permitted, for example after a power loss on too many replicas
-//! (see the guarantees). A node is *damaged* while its files have flipped bits. Metadata is never lossy.
+//! (see the guarantees). A *damaged* replica is compared after its repair. Metadata is never lossy.
 //! Views must be fed in the order of the steps.
 
 mod acks;
@@ -28,6 +28,7 @@ use std::fmt;
 use acks::AckChecker;
 use brokers::BrokerChecker;
 use committed::CommittedChecker;
+pub use committed::is_compacted;
 use high_watermark::HighWatermarkChecker;
 use images::ImageChecker;
 use isr::IsrChecker;
@@ -119,7 +120,7 @@ struct CheckContext {
     at: Millis,
     node: Option<NodeId>,
     lossy: BTreeSet<PartitionId>,
-    damaged: BTreeSet<NodeId>,
+    damaged: BTreeSet<(NodeId, PartitionId)>,
     violations: Vec<Violation>,
 }
 
@@ -242,12 +243,13 @@ impl Invariants {
         }
     }
 
-    /// Sets whether `node`'s files have flipped bits, in which case its logs are not compared.
-    pub fn set_damaged(&mut self, node: NodeId, damaged: bool) {
+    /// Sets whether a replica's files have injected damage. Afterwards its whole log is compared again.
+    pub fn set_damaged(&mut self, node: NodeId, partition: PartitionId, damaged: bool) {
         if damaged {
-            self.ctx.damaged.insert(node);
+            self.ctx.damaged.insert((node, partition));
         } else {
-            self.ctx.damaged.remove(&node);
+            self.ctx.damaged.remove(&(node, partition));
+            self.committed.repaired(node, partition);
         }
     }
 

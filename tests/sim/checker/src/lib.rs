@@ -14,6 +14,7 @@ pub mod keyed;
 pub mod mirrors;
 pub mod recreated;
 pub mod remote_storage;
+pub mod replicas;
 pub mod retention;
 pub mod schemas;
 pub mod shares;

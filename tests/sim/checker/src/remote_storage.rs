@@ -11,8 +11,7 @@
 //!
 //! Objects that arrive after the newest manifest are exempt until the next one. No fault exempts a missing
 //! segment: the store never loses objects, and after a permitted loss the leader writes a manifest of what
-//! remains. A leader whose log has a flipped bit may stop writing, in which case leaked objects stay until an
-//! operator intervenes.
+//! remains.
 
 use model::{Millis, Offset};
 use tiering::Manifest;

@@ -12,7 +12,7 @@ use world::network::LinkQuality;
 
 use super::{ActiveFault, FaultKind, Nemesis, STOP_TIMEOUT};
 use crate::cluster::{DATA_DIR, MachineState, SimCluster};
-use crate::layout::TRASH_DIR;
+use crate::damage::DamageFault;
 
 /// Link quality during the `delay` fault.
 const SLOW: LinkQuality = LinkQuality {
@@ -57,6 +57,11 @@ impl Nemesis {
     fn victims(&mut self, kind: FaultKind) -> Option<Vec<NodeId>> {
         let single = |chosen: Option<NodeId>| chosen.map(|node| vec![node]);
         match kind {
+            // These could destroy the only intact copy of a damaged range.
+            FaultKind::PowerMany | FaultKind::MajorityLost if self.has_damage(None) => None,
+            FaultKind::PowerOne if self.has_damage(None) && self.recovering.is_empty() => {
+                single(self.running().into_iter().find(|node| !self.has_damage(Some(*node))))
+            }
             FaultKind::KillMajority => Some(self.random_majority()),
             FaultKind::KillAll => Some(self.running()),
             FaultKind::PowerOne
@@ -69,7 +74,7 @@ impl Nemesis {
             | FaultKind::VoterChanges => {
                 self.update_recovered();
                 // A second loss before the first node has recovered could lose acknowledged records.
-                if !self.recovering.is_empty() || self.flipped {
+                if !self.recovering.is_empty() || self.has_damage(None) {
                     return None;
                 }
                 let needs_voter = matches!(
@@ -105,20 +110,15 @@ impl Nemesis {
     }
 
     /// Records that `node` may lack data from now until it has rejoined all its ISRs.
-    pub(super) fn record_damage(
-        &mut self,
-        node: NodeId,
-        damage: DiskDamage,
-        partition: Option<TopicPartition>,
-    ) {
+    pub(super) fn record_damage(&mut self, node: NodeId, damage: DiskDamage) {
         self.update_recovered();
         self.recovering.insert(node);
-        self.flipped |= damage == DiskDamage::BitsFlipped;
-        self.monitor.borrow_mut().record_damage(node, damage, partition);
+        self.monitor.borrow_mut().record_damage(node, damage);
     }
 
     /// Marks the nodes that have rejoined all their ISRs as recovered.
     pub(super) fn update_recovered(&mut self) {
+        self.update_repaired();
         let cluster = &self.cluster;
         let is_recovered = |node: &&NodeId| {
             // Until it is serving again, the metadata may still show its state from before the fault.
@@ -146,7 +146,7 @@ impl Nemesis {
             }
             FaultKind::PowerOne | FaultKind::PowerMany => {
                 let torn = [TornWrites::No, TornWrites::Prefix, TornWrites::Any][self.rng.usize(..3)];
-                self.record_damage(node, DiskDamage::PowerLost, None);
+                self.record_damage(node, DiskDamage::PowerLost);
                 cluster.cut_power(node, torn);
                 format!("{torn:?}")
             }
@@ -199,22 +199,13 @@ impl Nemesis {
             }
             FaultKind::SyncFails => {
                 self.failing.insert(node);
-                self.record_damage(node, DiskDamage::SyncFailed, None);
+                self.record_damage(node, DiskDamage::SyncFailed);
                 machine.disk.fail_next_sync(Path::new(DATA_DIR));
                 String::new()
             }
-            FaultKind::BitFlip => {
-                let flip = machine.disk.flip_bit(|path| {
-                    let path = path.to_string_lossy();
-                    // A flip in the trash has no partition, and would count as damage to all of them.
-                    path.ends_with(".log") && !path.contains(METADATA_TOPIC) && !path.contains(TRASH_DIR)
-                })?;
-                self.record_damage(
-                    node,
-                    DiskDamage::BitsFlipped,
-                    flip.path.parent().and_then(partition_named),
-                );
-                format!("{flip:?}")
+            FaultKind::BitFlip => Box::pin(self.damage_node(node, &DamageFault::BITS)).await?,
+            FaultKind::ReplicaDamaged => {
+                Box::pin(self.damage_node(node, cluster.spec.damage_faults.as_deref()?)).await?
             }
             FaultKind::RollingRestart => {
                 let stopped = self.restart(node).await;
@@ -224,7 +215,7 @@ impl Nemesis {
             FaultKind::DiskLost | FaultKind::MetadataDamaged => self.lose_disk(node, kind).await,
             FaultKind::FormattedStandalone if !self.may_lose_disk() => return None,
             FaultKind::FormattedStandalone => {
-                self.record_damage(node, DiskDamage::DiskLost, None);
+                self.record_damage(node, DiskDamage::DiskLost);
                 self.monitor.borrow_mut().lost_directory(self.key(node));
                 self.format_standalone(node).await
             }
@@ -303,7 +294,7 @@ impl Nemesis {
         if kind == FaultKind::MetadataDamaged {
             self.damage_metadata(lost);
         } else {
-            self.record_damage(lost, DiskDamage::DiskLost, None);
+            self.record_damage(lost, DiskDamage::DiskLost);
             self.monitor.borrow_mut().lost_directory(self.key(lost));
             cluster.lose_disk(lost);
         }
@@ -350,7 +341,7 @@ impl Nemesis {
             }
             sleep(Duration::from_millis(self.rng.u64(0..1_000))).await;
         }
-        self.record_damage(lost, DiskDamage::LogsLost, None);
+        self.record_damage(lost, DiskDamage::LogsLost);
         let logs = cluster.machine(lost).disk.remove_dirs(Path::new(DATA_DIR), |path| {
             partition_named(path).is_some_and(|log| log.topic.as_str() != METADATA_TOPIC)
                 && self.rng.u8(..4) > 0

@@ -48,8 +48,10 @@ pub enum FaultKind {
     DiskReadOnly,
     /// A sync fails and its dirty data is lost.
     SyncFails,
-    /// A bit of a partition's log flips.
+    /// A bit of a partition's log flips, in a batch that another replica has.
     BitFlip,
+    /// Logs of a node get one of the faults of a run with damage. Only such runs have it.
+    ReplicaDamaged,
     /// A rolling restart of all nodes, with controlled shutdowns.
     RollingRestart,
     /// A voter's disk is replaced with an empty one, after some of the other voters were isolated.
@@ -84,7 +86,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// All kinds.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 37] = [
         Self::KillOne,
         Self::KillMajority,
         Self::KillAll,
@@ -112,6 +114,7 @@ impl FaultKind {
         Self::FormattedStandalone,
         Self::MajorityLost,
         Self::MetadataDamaged,
+        Self::ReplicaDamaged,
         Self::LogsRemoved,
         Self::SplitFailover,
         Self::VoterLeaves,
@@ -139,6 +142,9 @@ impl FaultKind {
     /// Kinds that both clusters of a mirror must also cope with.
     pub const MIRROR_FAULTS: [Self; 2] = [Self::PowerOne, Self::DiskFull];
 
+    /// Kinds that a run with damaged replicas must also cope with.
+    pub const DAMAGE_FAULTS: [Self; 2] = [Self::PowerOne, Self::DiskFull];
+
     /// Kinds that leave the disks intact. After them, ZooKeeper mode guarantees as much as the quorum.
     const LOSSLESS: [Self; 16] = [
         Self::KillOne,
@@ -160,7 +166,7 @@ impl FaultKind {
     ];
 
     /// Kinds that are enabled by the cluster spec instead of being chosen at random.
-    const SPEC_DEPENDENT: [Self; 13] = [
+    const SPEC_DEPENDENT: [Self; 14] = [
         Self::LogsRemoved,
         Self::SplitFailover,
         Self::VoterLeaves,
@@ -170,13 +176,14 @@ impl FaultKind {
         Self::FormattedStandalone,
         Self::MajorityLost,
         Self::MetadataDamaged,
+        Self::ReplicaDamaged,
         Self::StoreOutage,
         Self::StoreFails,
         Self::StoreLies,
         Self::StoreMisplaced,
     ];
 
-    /// Kinds that permit data loss, so a run with them proves less about records.
+    /// Kinds that permit data loss or postpone other disk faults, so a run with them proves less.
     const LOSSY: [Self; 2] = [Self::PowerMany, Self::BitFlip];
 
     /// Kinds that must not cause any failover.
@@ -252,6 +259,7 @@ impl FaultKind {
             Self::DiskReadOnly => "disk-read-only",
             Self::SyncFails => "sync-fails",
             Self::BitFlip => "bit-flip",
+            Self::ReplicaDamaged => "replica-damaged",
             Self::RollingRestart => "rolling-restart",
             Self::DiskLost => "disk-lost",
             Self::FormattedStandalone => "formatted-standalone",

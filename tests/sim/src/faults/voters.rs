@@ -89,7 +89,7 @@ impl Nemesis {
 
     async fn replace(&mut self, node: NodeId) -> &'static str {
         let old = self.key(node);
-        self.record_damage(node, DiskDamage::DiskLost, None);
+        self.record_damage(node, DiskDamage::DiskLost);
         self.monitor.borrow_mut().lost_directory(old);
         self.cluster.lose_disk(node);
         self.inspect_quorum().await;

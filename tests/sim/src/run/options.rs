@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::damage::DamageFault;
 use crate::faults::FaultKind;
 use crate::layout::DiskLayout;
 use crate::migration::MigrationFault;
@@ -26,6 +27,10 @@ pub struct RunOptions {
     pub mirror: bool,
     /// Whether the balancer is in automatic mode.
     pub balance: bool,
+    /// Whether replicas are damaged wherever one intact copy remains.
+    pub damage: bool,
+    /// The kinds of that damage, or `None` for all.
+    pub damage_faults: Option<Vec<DamageFault>>,
     /// Whether one node at a time has a wrong clock, file or disk, while records expire.
     pub odd_node: bool,
     /// The faults of that node, or `None` for all.
@@ -58,6 +63,8 @@ impl Default for RunOptions {
             schemas: false,
             mirror: false,
             balance: false,
+            damage: false,
+            damage_faults: None,
             odd_node: false,
             odd_faults: None,
             restores: false,
@@ -98,7 +105,11 @@ pub(super) fn choose_spec(seed: u64, options: &RunOptions, rng: &mut fastrand::R
     if options.odd_node {
         return spec.with_odd_node(rng);
     }
-    if options.balance {
+    if options.damage || options.faults.iter().flatten().any(|kind| *kind == FaultKind::ReplicaDamaged) {
+        let faults = options.damage_faults.clone().unwrap_or_else(|| DamageFault::ALL.to_vec());
+        spec = if options.balance { spec.with_balancer(rng) } else { spec };
+        spec = spec.with_damage(faults, rng);
+    } else if options.balance {
         spec = spec.with_balancer(rng);
     } else if options.operator || options.is_unconstrained() && SimClusterSpec::has_operator_by_default(seed)
     {
@@ -122,6 +133,14 @@ pub(super) fn choose_spec(seed: u64, options: &RunOptions, rng: &mut fastrand::R
     spec
 }
 
+/// Makes damage about half of the faults of a run that has it.
+pub(super) fn add_damage(spec: &SimClusterSpec, mut kinds: Vec<FaultKind>) -> Vec<FaultKind> {
+    if spec.damage_faults.as_ref().is_some_and(|it| !it.is_empty()) {
+        kinds.resize(2 * kinds.len() + 1, FaultKind::ReplicaDamaged);
+    }
+    kinds
+}
+
 /// Chooses the faults of a run that must not damage disks. For any other run, the nemesis chooses.
 pub(super) fn choose_faults(spec: &SimClusterSpec, rng: &mut fastrand::Rng) -> Option<Vec<FaultKind>> {
     let is_lossless = spec.zookeeper.is_some()
@@ -135,6 +154,10 @@ pub(super) fn choose_faults(spec: &SimClusterSpec, rng: &mut fastrand::Rng) -> O
     kinds.extend(FaultKind::STORE_FAULTS.into_iter().filter(|kind| spec.tiered && kind.suits_operator()));
     if spec.uses_trash {
         kinds.extend(FaultKind::TRASH_FAULTS.into_iter().filter(|_| rng.bool()).flat_map(|kind| [kind; 2]));
+    }
+    if spec.damage_faults.is_some() {
+        kinds.push(FaultKind::KillOne);
+        kinds.extend(FaultKind::DAMAGE_FAULTS.into_iter().filter(|_| rng.u8(..3) == 0));
     }
     if spec.file_retention.is_some() {
         kinds.retain(|kind| kind.suits_odd_node());

@@ -317,7 +317,7 @@ impl SimConsumer {
         let corruption = batches.try_for_each(|batch| {
             // The request's size limit may truncate the last batch.
             let Ok(batch) = batch else { return Ok(()) };
-            batch.check_crc().map_err(|error| error.to_string())?;
+            batch.check_crc().map_err(|_| checker::history::WRONG_CHECKSUM.to_owned())?;
             decoder.epoch = batch.header.leader_epoch;
             let records = batch.records(DECOMPRESSED_BYTES_MAX).map_err(|error| error.to_string())?;
             for record in records.iter() {

@@ -9,6 +9,7 @@
 //! virtual time. A slow or stuck disk delays only blocking work.
 
 mod damage;
+mod edit;
 mod process;
 #[cfg(test)]
 mod tests;
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 pub use damage::{BitFlip, TornWrites};
 use disk::{Crash, Disk, MemDisk};
+pub use edit::FileEdit;
 use fastrand::Rng;
 use net::{Blocking, LatencyModel, WorkLatency};
 pub use process::ProcessDisk;
@@ -39,6 +41,7 @@ struct DiskState {
     process: u64,
     alive: bool,
     faults: DiskFaults,
+    hidden_flips: Vec<edit::HiddenFlip>,
     counts: DiskCounts,
     /// One generator per kind of fault, so that injecting one more of a kind does not change the others.
     tearing: Rng,
@@ -82,6 +85,10 @@ pub struct DiskCounts {
     pub lost_names: u64,
     /// Bits flipped.
     pub flips: u64,
+    /// Calls of [`SimDisk::edit`].
+    pub edits: u64,
+    /// Directories that were restored from a snapshot.
+    pub restored: u64,
     /// Modifications rejected by a full or read-only disk.
     pub rejected_writes: u64,
     /// Writes that failed partway, on a full or failing disk.
@@ -117,6 +124,7 @@ impl SimDisk {
             process: 0,
             alive: false,
             faults: DiskFaults::default(),
+            hidden_flips: Vec::new(),
             counts: DiskCounts::default(),
             tearing: seeds.fork(),
             flipping: seeds.fork(),
@@ -131,6 +139,7 @@ impl SimDisk {
     pub fn process(&self) -> ProcessDisk {
         let mut state = self.lock();
         state.process += 1;
+        state.hidden_flips.clear();
         state.alive = true;
         self.mem.crash(Crash::Process);
         ProcessDisk::new(self.clone(), state.process)
@@ -216,6 +225,7 @@ impl SimDisk {
     /// Replaces the contents of `dir` with those in `snapshot`. No process may be running.
     pub fn restore(&self, snapshot: &MemDisk, dir: &Path) {
         self.remove_dirs(dir, |_| true);
+        self.lock().counts.restored += 1;
         for (path, _) in self.files().iter().filter(|(path, _)| path.starts_with(dir)) {
             self.mem.remove_file(path).expect("memory");
         }

@@ -112,7 +112,9 @@ impl Scrubber {
     }
 
     async fn scrub_log(&mut self, partition: &Arc<Partition>, from: Offset) -> Result<(), LogError> {
-        let mut verification = RangeVerification::new(&self.plane, partition, from..WHOLE_LOG.end, true);
+        let bypasses_cache = !model::is_planted!(ScrubReadsCache);
+        let mut verification =
+            RangeVerification::new(&self.plane, partition, from..WHOLE_LOG.end, bypasses_cache);
         while let Some(bytes) = verification.step().await? {
             self.plane.integrity.stats().scrubbed_bytes += bytes;
             self.progress.position = (partition.key, verification.remaining.start);

@@ -101,6 +101,7 @@ impl Log {
         while from < upper && index < self.segments.len() && self.segments[index].base_offset < upper {
             let (first, file) = self.find_batch(index, from)?;
             let damage = self.segments[index].damage.iter().find(|it| it.overlaps(&(from..upper)));
+            let damage = damage.filter(|_| !model::is_planted!(ReadSkipsDamage));
             if let Some(damage) =
                 damage.filter(|it| first.is_none_or(|first| first.position >= it.span.start))
             {

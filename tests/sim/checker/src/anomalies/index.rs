@@ -32,8 +32,8 @@ pub(super) struct PartitionHistory<'a> {
     pub(super) name: &'a TopicPartition,
     /// The windows in which data loss is permitted, in order.
     pub(super) losses: Vec<TimeSpan>,
-    /// Whether bits were flipped in one of its replicas, so that readers can get checksum errors.
-    pub(super) is_flipped: bool,
+    /// The periods in which one of its replicas was damaged.
+    pub(super) corruptions: Vec<TimeSpan>,
     /// Whether its topic may have been deleted.
     pub(super) is_deleted: bool,
     /// `retention.bytes`, or `None` if all records are retained.
@@ -183,7 +183,7 @@ impl<'a> IndexBuilder<'_, 'a> {
         self.by_name.entry(name).or_insert_with(|| PartitionHistory {
             name,
             losses: self.guarantees.loss_windows(name),
-            is_flipped: self.guarantees.flips(name).next().is_some(),
+            corruptions: self.guarantees.corruptions(name),
             is_deleted: false,
             retention_bytes: self.guarantees.retention_bytes(&name.topic),
             sends: Vec::new(),

@@ -3,7 +3,7 @@
 
 use super::index::{HistoryIndex, PartitionHistory};
 use super::{Anomaly, AnomalyClass, Findings};
-use crate::history::OpKind;
+use crate::history::{OpKind, WRONG_CHECKSUM};
 
 pub(super) fn find(index: &HistoryIndex<'_>, partition: &PartitionHistory<'_>, findings: &mut Findings) {
     for cell in &partition.cells {
@@ -25,9 +25,10 @@ pub(super) fn find(index: &HistoryIndex<'_>, partition: &PartitionHistory<'_>, f
         });
     }
     for op in &partition.responses {
-        // After a bit flip, the reader is expected to receive corrupt bytes and reject them.
+        // A broker sends cached batches without reading them, so the reader may be the first to see damage.
         if let OpKind::Corrupt { position, reason, .. } = &op.kind
-            && !partition.is_flipped
+            && !(reason == WRONG_CHECKSUM
+                && partition.corruptions.iter().any(|it| it.contains(op.invoked.at)))
         {
             let description = format!("the data read at position {position} is corrupt: {reason}");
             let anomaly = partition.anomaly(AnomalyClass::PhantomRead, vec![op.id], description);

@@ -16,7 +16,6 @@ fn anomalies(losses: &[(u64, u64)], retention_bytes: Option<u64>, text: &str) ->
     let damage = |&(from, until): &(u64, u64)| DamageEvent {
         node: NodeId::new(1),
         damage: DiskDamage::PowerLost,
-        partition: None,
         span: TimeSpan { from: Millis::new(from), until: Some(Millis::new(until)) },
     };
     let faults = DurabilityFaults {

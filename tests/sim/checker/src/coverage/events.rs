@@ -97,6 +97,26 @@ events! {
     TieringStopped = "topics with tiering disabled",
     /// A topic was deleted while offsets for it were pending in a transaction or had just been committed.
     TopicRecreated = "topics deleted with offsets",
+    /// A leader's log was damaged.
+    LeaderDamaged = "damaged leaders",
+    /// A replica was damaged while its node was down.
+    StoppedReplicaDamaged = "replicas damaged while stopped",
+    /// A replica was damaged before another one of its partition was repaired.
+    SecondReplicaDamaged = "replicas damaged beside another",
+    /// A replica of the compacted topic was damaged.
+    CompactedDamaged = "damaged compacted replicas",
+    /// A replica of the transactional topic was damaged.
+    TransactionalDamaged = "damaged transactional replicas",
+    /// A replica of a tiered topic was damaged.
+    TieredDamaged = "damaged tiered replicas",
+    /// A replica of an internal topic was damaged.
+    InternalDamaged = "damaged internal replicas",
+    /// A voter's metadata log was damaged.
+    MetadataLogDamaged = "damaged metadata logs",
+    /// A node logged damage.
+    DamageReported = "damage reports",
+    /// The files of a damaged replica were intact again, or were removed.
+    DamageEnded = "damaged replicas intact again",
     /// The operator changed the configs of a topic or the cluster.
     ConfigChanged = "config changes by the operator",
     /// The operator changed `min.insync.replicas` while a partition had no leader.

@@ -107,8 +107,7 @@ fn all_records_before_the_committed_offset_were_read() {
 #[test]
 fn a_loss_window_of_the_offsets_topic_exempts_overlapping_evidence() {
     let span = |from, until| TimeSpan { from: Millis::new(from), until: Some(Millis::new(until)) };
-    let power =
-        |span| DamageEvent { node: NodeId::new(1), damage: DiskDamage::PowerLost, partition: None, span };
+    let power = |span| DamageEvent { node: NodeId::new(1), damage: DiskDamage::PowerLost, span };
     let during = |span| {
         let faults = DurabilityFaults { damage_events: vec![power(span)], ..DurabilityFaults::default() };
         Guarantees::new(faults, BTreeMap::new())

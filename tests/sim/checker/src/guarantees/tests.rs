@@ -29,7 +29,11 @@ fn parse_guarantees(min_insync: usize, flushes: bool, script: &str) -> Guarantee
         let damage = match words[0] {
             "power" => DiskDamage::PowerLost,
             "sync" => DiskDamage::SyncFailed,
-            "bits" => DiskDamage::BitsFlipped,
+            "logs" => DiskDamage::LogsLost,
+            "bits" => {
+                faults.corruptions.push((partition(words[1]), span));
+                continue;
+            }
             "disk" => DiskDamage::DiskLost,
             "unclean" => {
                 faults.unclean_elections.push((partition(words[1]), span));
@@ -37,9 +41,8 @@ fn parse_guarantees(min_insync: usize, flushes: bool, script: &str) -> Guarantee
             }
             other => panic!("unknown damage '{other}'"),
         };
-        let partition = words.get(3).map(|topic| partition(topic));
         let node = NodeId::new(words[1].parse().unwrap());
-        faults.damage_events.push(DamageEvent { node, damage, partition, span });
+        faults.damage_events.push(DamageEvent { node, damage, span });
     }
     let topic = TopicGuarantees { min_insync, flushes, retention_bytes: None };
     Guarantees::new(faults, BTreeMap::from([(partition("t").topic, topic)]))
@@ -73,13 +76,13 @@ fn flushed_records_survive_power_loss_but_not_lost_disks() {
     check(2, true, "power 1 10.., power 2 10.., power 3 10..", "");
     check(2, true, "sync 1 10.., sync 2 10..", "");
     check(2, false, "sync 1 10..20, power 2 10..20", "10..20");
-    check(2, true, "disk 1 10..30, bits 2 20..30", "20..30");
+    check(2, true, "disk 1 10..30, logs 2 20..30", "20..30");
 }
 
 #[test]
-fn a_flipped_bit_affects_only_its_partition() {
-    check(1, false, "bits 1 10..20 t", "10..20");
-    check(1, false, "bits 1 10..20 u", "");
+fn a_damaged_replica_permits_no_loss() {
+    check(1, false, "bits t 10..20", "");
+    check(2, false, "bits t 10..20, power 1 10..20", "");
 }
 
 #[test]

@@ -10,8 +10,8 @@
 //!
 //! In a lossy partition, a batch of a later epoch replaces the lost one as the reference, and all replicas
 //! are compared again. After the loss window, this still applies to batches that no node has shown since. Two
-//! different batches of one epoch at one offset are never exempt, nor is anything in the metadata log. The
-//! logs of a damaged node are skipped.
+//! different batches of one epoch at one offset are never exempt, nor is anything in the metadata log. A
+//! damaged replica is compared from its start once its files are intact again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,9 +71,6 @@ impl CommittedChecker {
     }
 
     pub(super) fn observe(&mut self, view: &NodeView, logs: &dyn LogAccess, ctx: &mut CheckContext) {
-        if ctx.damaged.contains(&view.node) {
-            return;
-        }
         if let Some(log) = view.quorum.log.filter(|_| view.changes.quorum) {
             let read = |from, upto| logs.metadata(from, upto);
             // A log that ends before the node's snapshot is obsolete and about to be discarded.
@@ -87,6 +84,9 @@ impl CommittedChecker {
             }
         }
         for key in &view.changes.partitions {
+            if ctx.damaged.contains(&(view.node, *key)) {
+                continue;
+            }
             let replica = view.partitions.get(key);
             let Some((replica, log)) = replica.and_then(|replica| Some((replica, replica.log?))) else {
                 if let Some(reference) = self.partitions.get_mut(key).filter(|_| replica.is_none()) {
@@ -112,6 +112,12 @@ impl CommittedChecker {
     pub(super) fn loss_ended(&mut self, key: PartitionId) {
         if let Some(reference) = self.partitions.get_mut(&key) {
             reference.unconfirmed = reference.batches.keys().copied().collect();
+        }
+    }
+
+    pub(super) fn repaired(&mut self, node: NodeId, key: PartitionId) {
+        if let Some(reference) = self.partitions.get_mut(&key) {
+            reference.verified.remove(&node);
         }
     }
 
@@ -253,7 +259,7 @@ fn describe_mismatch(batch: &BatchDigest, first: &BatchDigest) -> String {
 
 /// Whether a partition may be compacted: the keyed topic, `_schemas` and the internal topics, although only some seeds
 /// compact those.
-pub(super) fn is_compacted(name: &str) -> bool {
+pub fn is_compacted(name: &str) -> bool {
     let topic = name.rsplit_once('-').map_or(name, |(topic, _)| topic);
     topic.starts_with("__") || topic == keyed::TOPIC || topic == model::SCHEMAS_TOPIC
 }

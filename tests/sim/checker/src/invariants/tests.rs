@@ -63,7 +63,7 @@ enum CheckerInput {
     Restart(i32),
     Ack(i64),
     Lossy,
-    Damaged(i32),
+    Damaged(i32, bool),
 }
 use CheckerInput::{Ack, Damaged, Lossy, See, SeeWith};
 
@@ -76,7 +76,7 @@ fn run(steps: Vec<CheckerInput>) -> Invariants {
             CheckerInput::Restart(node) => invariants.restarted(at, NodeId::new(node), RestartCause::Power),
             Ack(offset) => invariants.acked(at, key(), Offset::new(offset)),
             Lossy => invariants.set_lossy(key(), true),
-            Damaged(node) => invariants.set_damaged(NodeId::new(node), true),
+            Damaged(node, is_damaged) => invariants.set_damaged(NodeId::new(node), key(), is_damaged),
         }
     }
     invariants
@@ -354,10 +354,11 @@ fn in_a_lossy_partition_only_a_later_epoch_may_replace_records() {
 }
 
 #[test]
-fn the_logs_of_a_damaged_node_are_skipped() {
-    let one = SeeWith(leads(1, 0, 2, 2), FakeLog::new(&[(0, 2, 0, b'a')]));
-    let flipped = SeeWith(follows(2, 0, 2, 2), FakeLog::new(&[(0, 2, 0, b'b')]));
-    check(vec![one, Damaged(2), flipped], &[]);
+fn a_damaged_replica_is_compared_after_its_repair() {
+    let one = || SeeWith(leads(1, 0, 2, 2), FakeLog::new(&[(0, 2, 0, b'a')]));
+    let flipped = || SeeWith(follows(2, 0, 2, 2), FakeLog::new(&[(0, 2, 0, b'b')]));
+    check(vec![one(), Damaged(2, true), flipped()], &[]);
+    check(vec![one(), Damaged(2, true), flipped(), Damaged(2, false), flipped()], &[Rule::LogsAgree]);
 }
 
 #[test]

@@ -198,8 +198,7 @@ fn a_record_rejected_after_healing_reaches_the_dead_letter_queue() {
 #[test]
 fn loss_windows_exempt_violations() {
     let span = TimeSpan { from: Millis::new(0), until: None };
-    let event =
-        |node| DamageEvent { node: NodeId::new(node), damage: DiskDamage::DiskLost, partition: None, span };
+    let event = |node| DamageEvent { node: NodeId::new(node), damage: DiskDamage::DiskLost, span };
     let faults = DurabilityFaults { damage_events: vec![event(1), event(2)], ..DurabilityFaults::default() };
     let guarantees = Guarantees::new(faults, BTreeMap::new());
     for script in
@@ -212,14 +211,12 @@ fn loss_windows_exempt_violations() {
 
 #[test]
 fn a_group_that_lost_its_records_may_start_over_until_the_faults_are_healed() {
-    let event = DamageEvent {
-        node: NodeId::new(1),
-        damage: DiskDamage::PowerLost,
-        partition: Some(partition("__consumer_offsets")),
-        span: TimeSpan { from: Millis::new(1), until: Some(Millis::new(2)) },
-    };
+    let span = TimeSpan { from: Millis::new(1), until: Some(Millis::new(2)) };
     let guarantees = Guarantees::new(
-        DurabilityFaults { damage_events: vec![event], ..DurabilityFaults::default() },
+        DurabilityFaults {
+            unclean_elections: vec![(partition("__consumer_offsets"), span)],
+            ..DurabilityFaults::default()
+        },
         BTreeMap::new(),
     );
     let (done, redelivery) = ("a asks; a gets 0 1; a accepts 0; a hears ok", "b asks; b gets 0 1");

@@ -27,6 +27,7 @@ struct ProcessFile {
     disk: ProcessDisk,
     path: PathBuf,
     file: Arc<dyn DiskFile>,
+    uses_cache: bool,
 }
 
 /// The kind of access that an operation needs.
@@ -112,7 +113,12 @@ impl Disk for ProcessDisk {
             OpenMode::ReadWrite => DiskAccess::Create,
         };
         let file = self.run(path, access, |_| self.disk.mem.open(path, mode))?;
-        Ok(Arc::new(ProcessFile { disk: self.clone(), path: path.to_owned(), file }))
+        Ok(Arc::new(ProcessFile { disk: self.clone(), path: path.to_owned(), file, uses_cache: true }))
+    }
+
+    fn open_uncached(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.run(path, DiskAccess::Stat, |_| self.disk.mem.open(path, OpenMode::Read))?;
+        Ok(Arc::new(ProcessFile { disk: self.clone(), path: path.to_owned(), file, uses_cache: false }))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
@@ -176,7 +182,13 @@ impl Disk for ProcessDisk {
 
 impl DiskFile for ProcessFile {
     fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
-        self.disk.run(&self.path, DiskAccess::Read, |_| self.file.read_at(buffer, at))
+        self.disk.run(&self.path, DiskAccess::Read, |state| {
+            let len = self.file.read_at(buffer, at)?;
+            for flip in state.hidden_flips.iter().filter(|_| self.uses_cache) {
+                flip.undo(&self.path, self.file.as_ref(), &mut buffer[..len], at);
+            }
+            Ok(len)
+        })
     }
 
     fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {

@@ -98,7 +98,9 @@ pub async fn run_step(
         }
         TieringAction::Delete(start) => delete(&writer, start).await?,
         TieringAction::Upload(segment_upload, epochs, revision) => {
-            verify(plane, partition, segment_upload.end.plus(-1)..segment_upload.end).await?;
+            if !model::is_planted!(UploadUnverified) {
+                verify(plane, partition, segment_upload.end.plus(-1)..segment_upload.end).await?;
+            }
             if partition.revision() != Some(revision) {
                 // The next step fails at new damage, or locates the repaired segment.
                 return Ok(StepOutcome::More);

@@ -1,0 +1,46 @@
+//! The faults of a run with damaged replicas.
+
+use crate::kinds::kinds;
+
+kinds! {
+    /// Damage that the cluster must repair by itself.
+    DamageFault, "damage fault":
+    /// A bit flips in the part of a batch that its CRC covers.
+    PayloadBit = "payload-bit",
+    /// A bit of a batch's base offset flips.
+    OffsetBit = "offset-bit",
+    /// A bit of a batch's length flips.
+    LengthBit = "length-bit",
+    /// A bit of a batch's leader epoch flips.
+    EpochBit = "epoch-bit",
+    /// An epoch bit flips in the active segment of a running node, and in its page cache too.
+    CachedEpochBit = "cached-epoch-bit",
+    /// An epoch bit and a payload bit flip in different batches of one segment.
+    TwoBits = "two-bits",
+    /// A payload bit flips, and a second replica gets `CachedEpochBit` in that batch. Only the third can repair it.
+    SourceAltered = "source-altered",
+    /// Up to three batches are zeroed.
+    ZeroedBlock = "zeroed-block",
+    /// The reads of a batch fail.
+    ReadError = "read-error",
+    /// A segment is removed.
+    SegmentMissing = "segment-missing",
+    /// A segment is truncated, between batches or within one.
+    SegmentTruncated = "segment-truncated",
+    /// The manifest of a log is removed.
+    ManifestMissing = "manifest-missing",
+    /// The directory of a log is removed.
+    DirectoryMissing = "directory-missing",
+    /// One node or all are killed, and one returns with an older snapshot of its log directory.
+    RolledBack = "rolled-back",
+}
+
+impl DamageFault {
+    /// The faults that `bit-flip` chooses from.
+    pub const BITS: [Self; 4] = [Self::PayloadBit, Self::OffsetBit, Self::LengthBit, Self::EpochBit];
+
+    /// Whether it changes bytes of a segment, and leaves all names and sizes as they are.
+    pub fn is_in_place(self) -> bool {
+        Self::BITS.contains(&self) || matches!(self, Self::TwoBits | Self::ZeroedBlock | Self::ReadError)
+    }
+}
