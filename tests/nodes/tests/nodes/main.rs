@@ -14,6 +14,7 @@ mod compaction;
 mod connections;
 mod coordinator_expiry;
 mod corruption;
+mod damage_matrix;
 mod deposed_coordinator;
 mod dynamic_security;
 mod exactly_once;
