@@ -196,6 +196,12 @@ impl KafkaCluster {
         run(&arguments.split(' ').chain(["-b", &self.bootstrap()]).collect::<Vec<_>>())
     }
 
+    /// Applies [`cluster::verify_logs`] to each broker that runs Kastle.
+    pub fn verify_logs(&self) -> Result<()> {
+        let brokers = self.machines.iter().filter(|it| it.is_broker);
+        brokers.filter_map(|it| it.kastle.as_ref()).try_for_each(cluster::verify_logs)
+    }
+
     /// Stops Kafka, migrates the cluster offline, and starts Kastle.
     pub fn hand_over(&mut self) -> Result<()> {
         self.stop_all()?;

@@ -24,6 +24,7 @@ pub use self::script::Script;
 use self::script::Step;
 use crate::binary::binary;
 use crate::cluster::{Cluster, ClusterSpec, run_binary};
+use crate::integrity::verify_logs;
 use crate::node::Node;
 use crate::scenarios::chaos::{self, Load};
 
@@ -72,6 +73,7 @@ pub fn run(old: &Path, script: &Script, progress: &dyn Fn(&str)) -> Result<Upgra
     let mut upgrade =
         Upgrade { old, new: &new, source, script, progress, reference: Vec::new(), comparisons: Vec::new() };
     let records = chaos::under_load(&mut cluster, LOAD, |cluster| upgrade.run(cluster))?;
+    cluster.nodes.iter().try_for_each(verify_logs)?;
     Ok(UpgradeReport { flags: old_flags.len(), missing_flags, comparisons: upgrade.comparisons, records })
 }
 

@@ -18,7 +18,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use kastle_cluster::{Node, binary, free_ports, run};
+use kastle_cluster::{Node, binary, free_ports, run, verify_logs};
 use needs::wait::{Wait, eventually, require};
 use tempfile::TempDir;
 
@@ -121,6 +121,23 @@ fn data_of_every_release_survives_a_quorum_recovery() -> Result<()> {
     check_clicks(RestoredNode::recover("released-3.tar.gz", second_settings)?)
 }
 
+#[test]
+fn a_flipped_bit_in_data_of_the_first_release_is_reported() -> Result<()> {
+    let mut restored = RestoredNode::start("released.tar.gz", first_settings)?;
+    check_first(&restored)?;
+    restored.node.stop()?;
+    let segment = restored.dir.path().join("data/orders-0/00000000000000000000.log");
+    let mut bytes = fs::read(&segment)?;
+    bytes[65] ^= 1;
+    fs::write(&segment, bytes)?;
+    restored.node.start()?;
+    let error = verify_logs(&restored.node).expect_err("a batch is corrupt").to_string();
+    ensure!(error.contains("reports damage"), "{error}");
+    eventually(Wait::secs(10), || {
+        require(restored.node.log().contains("a log is damaged"), "the damage is logged")
+    })
+}
+
 fn first_settings(_: &Path, port: u16) -> String {
     format!("controller.quorum.voters=1@localhost:{port}")
 }
@@ -145,7 +162,7 @@ fn check_first(restored: &RestoredNode) -> Result<()> {
     ensure!(configs.contains("retention.ms=-1\n"), "{configs}");
     // The quorum can commit new records on top of the old metadata log.
     kastle("topics create later")?;
-    Ok(())
+    verify_logs(&restored.node)
 }
 
 fn second_settings(dir: &Path, port: u16) -> String {
@@ -174,6 +191,7 @@ fn check_clicks(mut restored: RestoredNode) -> Result<()> {
     let clicks: String = (1..=410).map(|number| format!("{number}\n")).collect();
     restored.await_rows("topics offsets clicks", &["0 0 400 400 410"])?;
     assert_eq!(restored.run("consume clicks --from-beginning --exit-at-end")?, clicks);
+    verify_logs(&restored.node)?;
     // A manifest written by this release must still list the old segments.
     restored.run("topics alter clicks --set local.retention.ms=1")?;
     restored.await_rows("topics offsets clicks", &["0 0 410 410 410"])?;
@@ -181,5 +199,5 @@ fn check_clicks(mut restored: RestoredNode) -> Result<()> {
     restored.node.start()?;
     restored.await_rows("topics offsets clicks", &["0 0 410 410 410"])?;
     assert_eq!(restored.run("consume clicks --from-beginning --exit-at-end")?, clicks);
-    Ok(())
+    verify_logs(&restored.node)
 }

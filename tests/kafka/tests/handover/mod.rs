@@ -33,6 +33,7 @@ const SETTINGS: &str = "offsets.topic.num.partitions=1
 transaction.state.log.num.partitions=1
 log.initial.task.delay.ms=0
 log.cleaner.backoff.ms=100
+log.retention.check.interval.ms=500
 log.flush.offset.checkpoint.interval.ms=500
 log.flush.start.offset.checkpoint.interval.ms=500
 ";
@@ -128,6 +129,10 @@ impl Fixture {
         workload.run_round(round)?;
         let start = || self.checkpoint("log-start-offset-checkpoint", RECORDS);
         eventually(WAIT, || require(start() == log_start(round), "the log start offset is checkpointed"))?;
+        let first = self.data().join(format!("{RECORDS}-0/00000000000000000000.log"));
+        eventually(WAIT, || {
+            require(first.exists() == (round < 2), "Kafka deletes the first segment in round 2")
+        })?;
         eventually(WAIT, || {
             require(self.checkpoint("cleaner-offset-checkpoint", COMPACTED) > cleaned, "the log is compacted")
         })
@@ -185,6 +190,8 @@ fn kafka_and_kastle_serve_the_same_state_from_one_directory() {
     for (round, (owner, shutdown)) in ROUNDS.into_iter().enumerate() {
         fixture.run_round(&workload, round).unwrap_or_else(|error| panic!("round {round}: {error:#}"));
         let expected = fixture.state();
+        // In the last round, Kafka has deleted and compacted segments that the manifests list.
+        fixture.extra.verify_logs().expect("no log is damaged");
         fixture.stop(shutdown);
         if owner == Owner::Kastle {
             fixture.dump();
@@ -196,6 +203,7 @@ fn kafka_and_kastle_serve_the_same_state_from_one_directory() {
             &expected,
             &format!("{next:?} after {owner:?}, which stopped with {shutdown:?}"),
         );
+        fixture.extra.verify_logs().expect("no log is damaged");
     }
     fixture.stop(Shutdown::Clean);
 }

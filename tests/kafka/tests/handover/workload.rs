@@ -34,7 +34,8 @@ const VALUE_BYTES: usize = 1_000;
 /// Enough records to roll a segment of 1 MiB, which is Kafka's minimum.
 const FILLS_SEGMENT: usize = 1_200;
 const COMPRESSED: usize = 200;
-const DELETED_EACH_TIME: usize = 500;
+/// The first segment has about 1,800 records, so Kafka deletes it after the first round of Kastle.
+const DELETED_EACH_TIME: usize = 700;
 const KEYS: usize = 20;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 

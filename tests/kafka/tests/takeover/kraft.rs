@@ -48,6 +48,7 @@ fn kraft_cluster_keeps_all_state_through_migration_and_rollback() {
     }
     cluster.start_kastle([1]).expect("the process starts");
     clients.check().expect("the state is unchanged");
+    cluster.verify_logs().expect("no log is damaged");
     cluster.migrate_all("verify").expect("the verification passes");
     cluster.stop_all().expect("the process stops");
     cluster.migrate_all("rollback").expect("the rollback succeeds");

@@ -50,12 +50,14 @@ impl Machines {
         self.clients.kastle("consume many --from-beginning -n 1")?;
         let outage = start.elapsed();
         self.clients.check()?;
+        self.cluster.verify_logs()?;
         Ok(outage)
     }
 
     fn start_kastle(&mut self) -> Result<()> {
         self.cluster.start_kastle([1, 2, 3])?;
         self.clients.check()?;
+        self.cluster.verify_logs()?;
         // The first node to start initially leads all partitions.
         self.clients.await_preferred_leaders()
     }

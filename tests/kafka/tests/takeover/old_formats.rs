@@ -73,6 +73,7 @@ fn old_message_formats_are_served_replicated_compacted_and_rolled_back() -> Resu
     ensure!(topics.trashed("__consumer_offsets-0")? == [uncommitted], "{}", cluster.node(1).log());
     ensure!(fs::read(&diverged)? == committed);
     cluster.migrate_all("verify")?;
+    cluster.verify_logs()?;
     topics.check_tools()?;
     topics.replicate_to_node_2()?;
     ensure!(topics.read_all()? == written);
@@ -82,6 +83,7 @@ fn old_message_formats_are_served_replicated_compacted_and_rolled_back() -> Resu
         ensure!(expected.all(|record| after.contains(record)) && after.len() == 16, "{after:?}");
     }
 
+    cluster.verify_logs()?;
     cluster.roll_back()?;
     ensure!(topics.read_all()? == compacted);
     ensure!(topics.committed()? == Offset::Offset(7));

@@ -139,6 +139,7 @@ fn kafka_2_8_starts_after_a_rollback_from_several_machines() -> Result<()> {
     cluster::run(&["storage", "format", "--ignore-formatted", &format!("--cluster-id={cluster}"), &config])?;
     brokers.cluster.start_kastle([1, 2, 3])?;
     let listed = create_on_kastle(&brokers)?;
+    brokers.cluster.verify_logs()?;
     brokers.cluster.node(1).stop()?;
     brokers.migrate(
         1,
@@ -197,6 +198,7 @@ fn offsets_in_a_newer_format_are_kept_through_a_second_migration_and_a_later_rel
     add_forgotten_partition(&brokers, &brokers.path(1, "a/forgotten-0"))?;
     brokers.migrate(1, "--yes", 0, &[])?;
     brokers.cluster.start_kastle([1])?;
+    brokers.cluster.verify_logs()?;
     brokers.cluster.stop_all()?;
     brokers.migrate(1, "rollback", 0, &[])?;
     brokers.cluster.start_all_kafka()?;
@@ -206,6 +208,7 @@ fn offsets_in_a_newer_format_are_kept_through_a_second_migration_and_a_later_rel
 
     brokers.migrate(1, "--yes", 0, &[])?;
     brokers.cluster.start_kastle([1])?;
+    brokers.cluster.verify_logs()?;
     clients.change_features(&["upgrade", "--feature", "group.version=1"])?;
     clients.consume_with_new_protocol()?;
     clients.kastle("groups reset-offsets g --topic old --to-offset 5 --execute")?;
@@ -242,6 +245,7 @@ fn kraft_3_9_starts_once_a_raised_feature_has_been_lowered() -> Result<()> {
     brokers.migrate(1, "--yes", 0, &[])?;
 
     brokers.cluster.start_kastle([1])?;
+    brokers.cluster.verify_logs()?;
     clients.change_features(&["upgrade", "--feature", "group.version=1"])?;
     clients.consume_with_new_protocol()?;
     clients.kastle("groups reset-offsets g --topic again --to-offset 5 --execute")?;

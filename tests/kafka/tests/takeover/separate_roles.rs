@@ -30,6 +30,7 @@ pub fn migrate_and_roll_back(mut cluster: KafkaCluster) -> Result<()> {
     cluster.hand_over()?;
     await_same(&before, || snapshot(&cluster))?;
     let before = write(&cluster)?;
+    cluster.verify_logs()?;
     cluster.roll_back()?;
     await_same(&before, || snapshot(&cluster))?;
     cluster.stop_all()

@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use kastle_cluster::{free_ports, run};
+use kastle_cluster::{free_ports, run, verify_logs};
 use needs::wait::{Wait, eventually, require};
 use serde_json::{Value, json};
 
@@ -63,10 +63,11 @@ fn unpack() -> Result<RestoredNodes> {
     let first = RestoredNode::unpack(ARCHIVE, |dir, port| {
         format!("{}\nschema.registry.listener=localhost:{registry}", settings(dir, "data", port))
     })?;
-    let second = RestoredNode::unpack(ARCHIVE, |dir, _| {
+    let mut second = RestoredNode::unpack(ARCHIVE, |dir, _| {
         let settings = settings(dir, "data2", first.node.controller_port);
         format!("{settings}\nnode.id=2\nprocess.roles=broker\nlisteners=PLAINTEXT://localhost:{broker}")
     })?;
+    second.node.client_port = broker;
     let source = RestoredNode::unpack(ARCHIVE, |dir, port| settings(dir, "source", port))?;
     Ok(RestoredNodes { first, second, source })
 }
@@ -92,6 +93,9 @@ impl RestoredNodes {
             .and_then(|()| check_trash(&self.first))
             .and_then(|()| check_schemas(&self.first))
             .and_then(|()| check_mirrors(&self.first, &self.source))
+            .and_then(|()| {
+                [&self.first, &self.second, &self.source].iter().try_for_each(|it| verify_logs(&it.node))
+            })
             .with_context(|| self.first.node.log())
     }
 }

@@ -1,13 +1,19 @@
-//! The replicas of a compacted log agree after one disk is rolled back.
+//! The replicas of a compacted log agree after one disk is rolled back, and the rollback of a release causes no false alarm.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
+use disk::{read_file, write_atomically};
+use log::checkpoint::RECOVERY_POINT;
+use log::integrity::{MANIFEST_FILE, prefixes};
+use private_rpc::operations::{DescribeReplica, VerifyReplicas};
 use tokio::time::sleep;
+use wire::messages::from_wire_uuid;
 
 use super::{COMPACTED, FREQUENT_CLEANING};
 use crate::support::content::{RecordWriter, latest_values, read_committed};
-use crate::support::records::{create_on, leader, wait_for_isr};
+use crate::support::records::{configure, create_on, delete_records, leader, wait_for_isr};
 use crate::support::{Client, Cluster, run, trash};
 
 /// Starts `t` on nodes 2 and 3. Also returns a client of its leader, node 2.
@@ -116,4 +122,60 @@ fn a_follower_in_the_elr_copies_the_log_again_and_writes_resume() {
         writer.put(None, "key", Some("new")).await;
         assert_eq!(trash::describe(&cluster.client(1).await).await, ["3 replaced 0..1"]);
     });
+}
+
+/// Kafka and 0.4 change segments without their manifests, and drop Kastle's line from the recovery points.
+#[test]
+fn segments_that_an_earlier_release_deleted_and_compacted_are_not_damage() {
+    for drops_line in [true, false] {
+        run(async {
+            let mut cluster = Cluster::start_configured(1, 2, FREQUENT_CLEANING).await;
+            let client = cluster.client(2).await;
+            create_on(&client, "t", &[2], &[("internal.segment.bytes", "500")]).await;
+            wait_for_isr(&client, "t", "2 [2]").await;
+            let mut writer = RecordWriter::new(&client, "t");
+            for number in 0..40 {
+                writer.put(None, &format!("k{}", number % 10), Some("v")).await;
+            }
+            cluster.stop(2).await;
+            let (data, before) = (Path::new("/data"), cluster.disk(2).deep_copy());
+
+            let client = restart(&mut cluster).await;
+            assert_eq!(delete_records(&client, "t", 15, 5_000).await, "low 15");
+            configure(&client, 2, "t", "cleanup.policy", "compact,delete").await;
+            let (_, id) = leader(&client, "t").await;
+            while read_committed(&client, id, 15).await.records.contains_key(&22) {
+                sleep(Duration::from_secs(1)).await;
+            }
+            cluster.stop(2).await;
+            let disk = cluster.disk(2);
+            for path in [data.join("t-0").join(MANIFEST_FILE), data.join(prefixes::FILE_NAME)] {
+                let stale = read_file(&before, &path, 1 << 20).expect("it exists");
+                write_atomically(disk, &path, &stale).expect("no fault");
+            }
+            if drops_line {
+                write_atomically(disk, &data.join(RECOVERY_POINT), b"0\n1\nt 0 40\n").expect("no fault");
+            }
+
+            let (client, topic_id) = (restart(&mut cluster).await, from_wire_uuid(id));
+            let progress =
+                client.invoke(VerifyReplicas { topic_id, cursor: None }).await.expect("a response");
+            assert!(progress.next.is_none() && progress.errors.is_empty(), "{progress:?}");
+            let request = DescribeReplica { topic_id, partition: 0, start: 0, end: 0, verifies: false };
+            let state = client.invoke(request).await.expect("a replica");
+            assert_eq!((state.is_verified, state.damage.is_empty()), (drops_line, drops_line), "{state:?}");
+            if drops_line {
+                assert_eq!(latest_values(&read_committed(&client, id, 15).await.records), writer.latest());
+            }
+        });
+    }
+}
+
+/// Starts node 2, which has the only replica of `t`.
+async fn restart(cluster: &mut Cluster) -> Client {
+    cluster.boot(2).await;
+    cluster.ready(2).await;
+    let client = cluster.client(2).await;
+    wait_for_isr(&client, "t", "2 [2]").await;
+    client
 }
