@@ -15,6 +15,7 @@ mod memory;
 mod offsets;
 mod produce;
 mod quotas;
+mod repair;
 mod restart;
 mod scattered;
 mod security;
@@ -84,6 +85,8 @@ pub struct Scenario {
     pub profile: ClusterProfile,
     /// Whether it runs on Kafka.
     pub has_kafka: bool,
+    /// Whether it runs on the other Kastle of `--baseline`, which may be an earlier release.
+    pub has_baseline: bool,
     /// Whether the floor supports it.
     pub has_floor: bool,
     /// Whether it runs on Nisshi.
@@ -110,6 +113,7 @@ impl Scenario {
             nodes,
             profile: ClusterProfile::Plain,
             has_kafka: true,
+            has_baseline: true,
             has_floor: false,
             has_nisshi: false,
             is_exclusive: true,
@@ -134,7 +138,8 @@ impl Scenario {
             ServerKind::Kafka => self.has_kafka,
             ServerKind::Floor => self.has_floor,
             ServerKind::Nisshi => self.has_nisshi,
-            ServerKind::Kastle | ServerKind::Baseline => true,
+            ServerKind::Baseline => self.has_baseline,
+            ServerKind::Kastle => true,
         }
     }
 
@@ -163,6 +168,7 @@ pub fn select(names: &[String], huge: bool) -> Vec<Scenario> {
     all.extend(memory::scenarios());
     all.extend(create::scenarios());
     all.extend(trash::scenarios());
+    all.extend(repair::scenarios());
     all.extend(restart::scenarios());
     all.extend(failover::scenarios());
     all.extend(shutdown::scenarios());

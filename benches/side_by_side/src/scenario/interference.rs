@@ -59,6 +59,16 @@ pub fn scenarios() -> Vec<Scenario> {
                 background::upload,
             )
         },
+        Scenario {
+            has_kafka: false,
+            has_baseline: false,
+            is_exclusive: true,
+            ..scenario(
+                "beside-scrub",
+                "the same while the scrub reads 256 MiB at its default rate (not Kafka)",
+                background::scrub,
+            )
+        },
     ]
 }
 

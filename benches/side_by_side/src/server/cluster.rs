@@ -66,7 +66,8 @@ pub struct BenchNode {
     secure_ports: Vec<(ClientListener, u16)>,
     controller_port: u16,
     config: PathBuf,
-    log: PathBuf,
+    /// The file with its output.
+    pub log: PathBuf,
     process: Option<ServerProcess>,
 }
 

@@ -3,6 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use client::Destination;
+use client::configs::{self, EntityType};
+use needs::wait::block_on;
 
 use crate::load::fetch;
 use crate::load::frames::{EncodedBatch, ProduceFrame};
@@ -13,6 +16,7 @@ use crate::server::{BenchCluster, files};
 const COLD_BATCHES: u64 = 49_152;
 const COMPACTED_BATCHES: u64 = 16_384;
 const UPLOADED_BATCHES: u64 = 32_768;
+const SCRUBBED_BATCHES: u64 = 4_096;
 /// In each run of this many batches, compaction retains the first `RETAINED_BATCHES`. So the cleaner rewrites
 /// every segment.
 const RUN_BATCHES: u64 = 32;
@@ -82,6 +86,35 @@ pub fn upload(cluster: &BenchCluster<'_>, name: &'static str, scale: &Scale) -> 
         await_result("the upload", || uploaded() >= before + bytes)
     };
     Ok(BackgroundWork { bytes, run: Box::new(run) })
+}
+
+/// Prepares a topic, and a scrub that runs until it has read as many bytes of the node's logs from disk.
+pub fn scrub(cluster: &BenchCluster<'_>, name: &'static str, scale: &Scale) -> Result<BackgroundWork> {
+    let connections = fill::topic(cluster, name, 1, &[], scale.scaled(SCRUBBED_BATCHES), scale)?;
+    files::evict(&files::segments(&cluster.nodes[0].data, name))?;
+    let bytes = connections[0].stored_bytes();
+    let run = move |cluster: &BenchCluster<'_>| {
+        let before = cluster.disk_read_bytes();
+        set_scrub_interval(cluster, "1000")?;
+        await_result("the scrub, which needs --dir on a disk,", || {
+            cluster.disk_read_bytes() >= before + bytes
+        })?;
+        set_scrub_interval(cluster, "-1")
+    };
+    Ok(BackgroundWork { bytes, run: Box::new(run) })
+}
+
+fn set_scrub_interval(cluster: &BenchCluster<'_>, millis: &str) -> Result<()> {
+    let (defaults, edits) =
+        ((EntityType::BrokerDefaults, ""), [configs::change("log.scrub.interval.ms", Some(millis))]);
+    Ok(block_on(configs::alter(
+        &mut cluster.client()?,
+        Destination::Any,
+        defaults,
+        &edits,
+        false,
+        "configure",
+    ))?)
 }
 
 /// Returns the segment size, and its topic config.
