@@ -1,11 +1,10 @@
 //! Derives the inputs of a replica's role change from the metadata. The `replica` crate makes the transition.
 
 use metadata::PartitionRegistration;
-use model::{LeaderEpoch, NodeId};
-use record_schemas::metadata::{BalancerMove, MoveKind, PartitionRestore};
+use model::{LeaderEpoch, NodeId, PartitionEpoch};
+use record_schemas::metadata::{MoveKind, PartitionRestore};
 use replica::PartitionAssignment;
 
-use crate::balancer;
 use crate::view::{BrokerView, PartitionKey};
 
 /// The values that the executor applies to a replica, all under one lock.
@@ -30,8 +29,10 @@ pub struct RolePlan<'a> {
     pub forgets_sequences_before: Option<LeaderEpoch>,
     /// Whether the balancer is about to give the leadership to another broker.
     pub is_handing_over: bool,
-    /// The balancer's running copy to this broker.
-    pub incoming: Option<PlannedCopy>,
+    /// The ongoing reassignment.
+    pub reassignment: Option<Reassignment>,
+    /// The partition epoch, if that reassignment waits for the verification of this replica.
+    pub awaited_in: Option<PartitionEpoch>,
 }
 
 /// The way in which an assignment applies.
@@ -45,13 +46,13 @@ pub enum AssignMode {
     Paused,
 }
 
-/// A copy that the balancer makes on this broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PlannedCopy {
-    /// The time at which its move started, which identifies the move.
-    pub started_at: i64,
-    /// Whether the log that it replaces is not the one that it is copied from.
-    pub replaces_follower: bool,
+/// A reassignment by a client or by the balancer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reassignment {
+    /// The replicas that it adds.
+    pub adding: Vec<NodeId>,
+    /// The replicas that it removes.
+    pub removing: Vec<NodeId>,
 }
 
 /// Plans the role of this broker's replica, if the partition exists.
@@ -82,11 +83,11 @@ pub fn plan(view: BrokerView<'_>, key: PartitionKey) -> Option<RolePlan<'_>> {
         forgets_sequences_before: (first_epoch > 0 && partition.leader == Some(node))
             .then(|| LeaderEpoch::new(first_epoch)),
         is_handing_over: is_handing_over(partition, node),
-        incoming: balancer::incoming(partition, node).map(|it| PlannedCopy {
-            started_at: it.time,
-            replaces_follower: partition.leader != Some(NodeId::new(it.from))
-                && it.goal != BalancerMove::REPAIR_GOAL,
+        reassignment: partition.is_reassigning().then(|| Reassignment {
+            adding: partition.adding.to_vec(),
+            removing: partition.removing.to_vec(),
         }),
+        awaited_in: partition.awaits_verification(node).then_some(partition.partition_epoch),
     })
 }
 
@@ -143,21 +144,17 @@ mod tests {
     }
 
     #[test]
-    fn a_move_hands_over_or_copies() {
+    fn the_source_of_a_move_hands_over() {
         use MoveKind::{Directory, Leader, Replica};
-        for (running, is_handing_over, replaces_follower) in [
-            (running(Leader, 1, 2), true, None),
-            (running(Leader, 2, 1), false, None),
-            (running(Replica, 1, 3), true, None),
-            (running(Replica, 2, 1), false, Some(false)),
-            (running(Replica, 3, 1), false, Some(true)),
-            (BalancerMove { goal: BalancerMove::REPAIR_GOAL, ..running(Replica, 3, 1) }, false, Some(false)),
-            (running(Directory, 2, 2), false, None),
+        for (running, expected) in [
+            (running(Leader, 1, 2), true),
+            (running(Leader, 2, 1), false),
+            (running(Replica, 1, 3), true),
+            (running(Replica, 2, 1), false),
+            (running(Directory, 2, 2), false),
         ] {
-            let incoming =
-                replaces_follower.map(|replaces_follower| PlannedCopy { started_at: 7, replaces_follower });
-            let actual = planned(moving(&[2, 1, 3], running.clone()), |it| (it.is_handing_over, it.incoming));
-            assert_eq!(actual, (is_handing_over, incoming), "{running:?}");
+            let actual = planned(moving(&[2, 1, 3], running.clone()), |it| it.is_handing_over);
+            assert_eq!(actual, expected, "{running:?}");
         }
     }
 

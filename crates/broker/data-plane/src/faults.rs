@@ -17,7 +17,8 @@ use replica::ReplicaRole;
 
 use crate::DataPlane;
 use crate::integrity::requested::verify_sample;
-use crate::partitions::partition::PartitionState;
+use crate::partitions::partition::{PartitionKey, PartitionState};
+use crate::partitions::plane::PlaneState;
 
 /// The time by which a producer's clock may be ahead without a report.
 const TIMESTAMP_AHEAD_MAX_MS: i64 = 60_000;
@@ -53,6 +54,8 @@ pub enum FaultKind {
     RemovalWaiting,
     /// Compaction waits for disk space after a config change.
     CompactionPostponed,
+    /// A reassignment, a copy or a move between log directories waits for this log.
+    MoveWaiting,
     /// Without agreed settings, a config file may have moved records to the trash. It matters only if the files differ.
     UnagreedRemoval,
     /// A trash entry that a command caused was erased for disk space.
@@ -110,6 +113,8 @@ impl DataPlane {
                 let reason = "the disk has too little space to compact the log after a config change";
                 (FaultKind::CompactionPostponed, reason.to_owned(), None)
             }));
+            let wait = move_wait(&self.plane, partition.key, &state);
+            let held = held.chain(wait.map(|reason| (FaultKind::MoveWaiting, reason, None)));
             all.extend(faults(&state).into_iter().chain(held).map(|(kind, error, resume_offset)| {
                 ReplicaFault {
                     partition: partition.name.clone(),
@@ -175,6 +180,17 @@ pub(crate) fn may_lack_records(state: &PartitionState) -> bool {
     faults(state).iter().any(|(kind, ..)| {
         matches!(kind, Offline | Corrupt | ReplicasDiffer | SegmentMissing | Superseded | TieringUnset)
     })
+}
+
+/// Describes why a move waits for this replica.
+fn move_wait(plane: &PlaneState, key: PartitionKey, state: &PartitionState) -> Option<String> {
+    let moving = state.moving.as_deref();
+    if state.log.as_ref()?.is_damaged()
+        && (plane.moves.contains(key) || moving.is_some_and(|it| it.depends_on(plane.options.node)))
+    {
+        return Some(format!("the log is damaged; {}", state.repair.describe()));
+    }
+    moving?.describe_wait(plane.options.clock.now())
 }
 
 /// Describes a timestamp in the future that stops time retention at a leader's oldest local or remote segment.

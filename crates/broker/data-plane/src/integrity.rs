@@ -3,6 +3,7 @@
 //! ```text
 //!   segments   runs the log's verifier over a range; all the others use it
 //!   monitor    verifies the ranges at which a read failed, and follows changes of damage
+//!   moves      verifies the logs that a move copies or relies on
 //!   scrub      verifies all logs slowly
 //!   compare    compares intact replicas by their digests
 //!   requested  verifies for an operator's command
@@ -10,6 +11,7 @@
 
 mod compare;
 pub mod monitor;
+pub mod moves;
 pub mod requested;
 pub mod scrub;
 mod segments;

@@ -198,6 +198,7 @@ impl DataPlane {
             "the log directory failure handler",
             maintenance::failed_dirs::run(plane.clone(), fetchers),
         );
+        plane.tasks.spawn("the verification for moves", integrity::moves::run(plane.clone()));
         plane.tasks.spawn("log repair", repair::run(plane.clone()));
         plane.tasks.spawn("the log directory mover", replication::moves::run(plane.clone()));
         plane.tasks.spawn("share partition maintenance", share::run(plane.clone(), shares));

@@ -40,7 +40,11 @@ impl DataPlane {
                 bytes_out: signed(partition.traffic.get(TrafficCounter::BytesOut)),
                 is_damaged: may_lack_records(&state),
                 moved_bytes: moves.get(&partition.key).map_or(-1, |it| signed(it.bytes)),
-                copy_error: state.incoming.as_ref().and_then(|it| it.error.clone()),
+                copy_error: state
+                    .faults
+                    .copy_error
+                    .clone()
+                    .filter(|_| plane.is_moved_by_balancer(partition.key)),
             }
         });
         let holds_deletions = plane.deletion_gate.as_ref().is_some_and(|gate| gate.is_closed());
@@ -49,6 +53,7 @@ impl DataPlane {
             settings: settings(plane),
             directories,
             replicas: replicas.collect(),
+            address_errors: Vec::new(),
         })
     }
 }

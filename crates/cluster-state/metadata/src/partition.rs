@@ -113,6 +113,7 @@ pub struct RareFields {
     restore: Option<PartitionRestore>,
     balancer_move: Option<BalancerMove>,
     damaged: CompactNodeList,
+    verified: CompactNodeList,
 }
 
 impl RareFields {
@@ -135,6 +136,27 @@ impl PartitionRegistration {
     /// Returns the replicas that their brokers have reported as damaged. They may be in the ISR.
     pub fn damaged_replicas(&self) -> &[NodeId] {
         self.rare.as_ref().map(|it| &it.damaged[..]).unwrap_or_default()
+    }
+
+    /// Returns the ISR members that have verified and synced their logs for the ongoing reassignment.
+    pub fn verified_replicas(&self) -> &[NodeId] {
+        self.rare.as_ref().map(|it| &it.verified[..]).unwrap_or_default()
+    }
+
+    /// Whether a reassignment would remove a replica in favor of the unverified one on `node`.
+    pub fn awaits_verification(&self, node: NodeId) -> bool {
+        !self.removing.is_empty()
+            && !self.removing.contains(&node)
+            && self.isr.contains(&node)
+            && !self.verified_replicas().contains(&node)
+    }
+
+    /// Returns the verified replicas after a change to `next`. One that may have restarted may have another log.
+    fn verified_after(&self, record: &PartitionChangeRecord, next: &Self) -> CompactNodeList {
+        let mut verified = self.verified_replicas().to_vec();
+        update_nodes(&mut verified, record.verified_replicas.as_ref());
+        let is_valid = self.adding == next.adding && self.removing == next.removing && next.leader.is_some();
+        verified.into_iter().filter(|node| is_valid && next.isr.contains(node)).collect()
     }
 
     /// Returns the replicas that had all committed records, but may lead only after a comparison of the logs.
@@ -221,6 +243,7 @@ impl PartitionRegistration {
             restore: record.restore.clone(),
             balancer_move: record.balancer_move.clone(),
             damaged: nodes(&record.damaged_replicas),
+            verified: nodes(&record.verified_replicas),
         };
         let partition = Self {
             replicas: nodes(&record.replicas),
@@ -285,6 +308,7 @@ impl PartitionRegistration {
                 .cloned(),
             restore: record.restore.as_ref().or(self.restore()).cloned(),
             balancer_move: record.balancer_move.clone().or_else(|| self.move_after(&next)),
+            verified: self.verified_after(record, &next),
             damaged: damaged.into_iter().filter(|node| next.replicas.contains(node)).collect(),
         };
         next.rare = rare.boxed();
@@ -349,6 +373,7 @@ impl PartitionRegistration {
             restore: self.restore().cloned(),
             balancer_move: self.balancer_move().cloned(),
             damaged_replicas: numbers(self.damaged_replicas()),
+            verified_replicas: numbers(self.verified_replicas()),
         }
     }
 }

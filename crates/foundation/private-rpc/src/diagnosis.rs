@@ -63,6 +63,8 @@ pub mod fault_kind {
     pub const UNCONFIRMED: i8 = 15;
     /// This replica and another one are intact, but have different records at equal offsets.
     pub const REPLICAS_DIFFER: i8 = 16;
+    /// A reassignment, a copy or a move between log directories waits for this log.
+    pub const MOVE_WAITING: i8 = 17;
 }
 
 impl MirrorPartitionStatus {

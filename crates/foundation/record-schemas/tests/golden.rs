@@ -47,6 +47,8 @@ fn check_metadata(sample: &Sample<'_>) {
         ", restart_epoch: 0",
         ", damaged_replicas: []",
         ", damaged_replicas: None",
+        ", verified_replicas: []",
+        ", verified_replicas: None",
         ", unconfirmed_replicas: []",
         ", unconfirmed_replicas: None",
         ", restarted_log: None",

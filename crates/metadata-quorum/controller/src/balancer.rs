@@ -10,7 +10,7 @@
 //!
 //! Invariants:
 //!
-//! - A move replaces one replica, in the record that adds the new one to the ISR. It never makes the ISR smaller.
+//! - A move replaces one replica, once the new one is in the ISR. It never leaves the ISR smaller than it was.
 //! - A repair replaces only a replica that is outside of the ISR.
 //! - A move starts only from a plan that is newer than the last change of a broker or a setting, and that was made after
 //!   all moves of earlier plans had started. Otherwise two plans could use the same disk space.
@@ -319,7 +319,6 @@ impl Balancer {
         } else if running.goal == BalancerMove::REPAIR_GOAL
             && partition.isr.contains(&NodeId::new(running.from))
         {
-            // The copy of a repair is not checked for gaps, so it must not replace an intact replica.
             Some(format!("the replica on broker {} is in sync again", running.from))
         } else {
             (is_leader_move && !partition.isr.contains(&to)).then(|| format!("broker {to} left the ISR"))

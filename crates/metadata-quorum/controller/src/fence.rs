@@ -150,7 +150,10 @@ impl<'a> TopicElectionConfig<'a> {
         // If the feature is disabled while the ISR is empty, only these lists say which replica may lead.
         let has_elr = !partition.elr.is_empty() || !partition.last_known_elr.is_empty();
         let is_degraded = |node: &NodeId| self.image.is_replica_degraded(partition, *node);
+        // Brokers register their settings from the same release on.
+        let verifies = |node: &NodeId| self.image.broker(*node).is_some_and(|it| !it.settings.is_empty());
         PartitionChangeConfig {
+            verifiable: partition.replicas.iter().copied().filter(verifies).collect(),
             degraded: partition.replicas.iter().copied().filter(is_degraded).collect(),
             min_insync_replicas: self.min_insync_replicas.min(partition.replicas.len()),
             elr_enabled: self.elr_enabled || (partition.isr.is_empty() && has_elr),

@@ -37,6 +37,8 @@ pub struct PartitionChangeConfig {
     pub elr_enabled: bool,
     /// The degraded replicas.
     pub degraded: Vec<NodeId>,
+    /// The replicas whose brokers verify them for a reassignment. Kafka and releases before 0.5 do not.
+    pub verifiable: Vec<NodeId>,
 }
 
 /// The target state of a partition, from which a change record is built.
@@ -54,6 +56,8 @@ pub struct PartitionChangeBuilder<'a> {
     pub adding: Vec<NodeId>,
     /// The damaged replicas.
     pub damaged: Vec<NodeId>,
+    /// The replicas that are verified for the reassignment that was in progress before this change.
+    pub verified: Vec<NodeId>,
     /// Whether the leader is still recovering from an unclean election, or the last complete log is lost.
     pub recovering: bool,
     /// A broker whose replica has lost data and must leave the ELR.
@@ -77,6 +81,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             removing: before.removing.to_vec(),
             adding: before.adding.to_vec(),
             damaged: before.damaged_replicas().to_vec(),
+            verified: before.verified_replicas().to_vec(),
             recovering: is_recovering(before),
             loss: None,
             unconfirmed: before.unconfirmed().to_vec(),
@@ -189,7 +194,7 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 
     /// Completes the reassignment if all adding replicas are in the ISR and the new ISR is not empty. No replica is
-    /// removed while a remaining one is damaged, because the repair may need it.
+    /// removed while a remaining one is damaged, or is in the ISR and unverified, because a repair may need it.
     fn complete_reassignment(&mut self) {
         if self.removing.is_empty() && self.adding.is_empty() {
             return;
@@ -202,9 +207,12 @@ impl<'a> PartitionChangeBuilder<'a> {
         // removed.
         let shrinks = self.adding.len() < self.removing.len();
         let all_in_sync = !shrinks || replicas.iter().all(|node| isr.contains(node));
-        let awaits_repair =
-            !self.removing.is_empty() && replicas.iter().any(|node| self.damaged.contains(node));
-        if isr.is_empty() || replicas.is_empty() || !caught_up || !all_in_sync || awaits_repair {
+        let is_same = *self.adding == *self.before.adding && *self.removing == *self.before.removing;
+        let verified: &[NodeId] = if is_same { &self.verified } else { &[] };
+        let is_unverified = |node: &NodeId| self.rules.verifiable.contains(node) && !verified.contains(node);
+        let may_need_repair = !self.removing.is_empty()
+            && (replicas.iter().any(|node| self.damaged.contains(node)) || isr.iter().any(is_unverified));
+        if isr.is_empty() || replicas.is_empty() || !caught_up || !all_in_sync || may_need_repair {
             return;
         }
         self.isr = isr;
@@ -301,6 +309,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         record.removing_replicas = if_changed(&self.removing, &before.removing);
         record.adding_replicas = if_changed(&self.adding, &before.adding);
         record.damaged_replicas = if_changed(&self.damaged, before.damaged_replicas());
+        record.verified_replicas = if_changed(&self.verified, before.verified_replicas());
     }
 }
 

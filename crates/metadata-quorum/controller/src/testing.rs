@@ -275,6 +275,7 @@ fn partition_record(
         restore: None,
         balancer_move: None,
         damaged_replicas: list("damaged").unwrap_or_default(),
+        verified_replicas: list("verified").unwrap_or_default(),
     }
 }
 
@@ -362,6 +363,7 @@ pub fn describe_sets(record: &PartitionChangeRecord) -> String {
         ("removing", &record.removing_replicas),
         ("adding", &record.adding_replicas),
         ("damaged", &record.damaged_replicas),
+        ("verified", &record.verified_replicas),
     ];
     for (name, ids) in lists {
         if let Some(ids) = ids {

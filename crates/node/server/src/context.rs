@@ -96,6 +96,8 @@ pub struct DiagnosisSources {
     pub samples: OnceLock<Arc<Samples>>,
     /// The unset keys whose default gives records or changes to each request that looks local to the web console.
     pub open_console_keys: OnceLock<Vec<String>>,
+    /// Set once the broker has reached itself at all of its advertised client addresses.
+    pub addresses_reached: OnceLock<()>,
 }
 
 /// The last hour of a node's samples.

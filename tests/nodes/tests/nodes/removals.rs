@@ -73,6 +73,7 @@ fn an_unassigned_log_is_a_stray_unless_the_broker_has_hosted_it_under_that_name(
             cluster.stop(2).await;
             wait_for_isr(&client, "t", "3 [3]").await;
             reassign(&client, "t", &[3]).await;
+            sleep(Duration::from_secs(1)).await;
             if from != to {
                 let dir = Path::new("/data");
                 disk::write_atomically(cluster.disk(2), &dir.join("renamed"), b"0\n1\nt 1 1\n")

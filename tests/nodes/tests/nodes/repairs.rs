@@ -93,6 +93,37 @@ fn a_new_follower_continues_after_the_repair_of_its_leader() {
 }
 
 #[test]
+fn a_reassignment_finds_and_repairs_unknown_damage_before_it_removes_the_intact_replica() {
+    for (damaged, target) in [(2, vec![2]), (3, vec![3]), (2, vec![4]), (3, vec![3, 4])] {
+        run(async move {
+            let site = Site::start(&[2, 3], &[]).await;
+            let (original, client) = (site.batches(2), site.cluster.client(1).await);
+            site.flip(damaged, 5);
+            reassign(&client, "t", &target).await;
+            settle().await;
+            assert!(leader_and_isr(&client, "t").await.ends_with(&format!("{target:?}")));
+            for node in target {
+                assert_eq!(site.batches(node), original);
+            }
+        });
+    }
+}
+
+#[test]
+fn a_reassigned_replica_survives_a_power_loss() {
+    run(async {
+        let mut site = Site::start(&[2], &[]).await;
+        let client = site.cluster.client(1).await;
+        reassign(&client, "t", &[3]).await;
+        wait_for_isr(&client, "t", "3 [3]").await;
+        site.cluster.lose_power(3);
+        site.cluster.boot(3).await;
+        settle().await;
+        site.check_records(3).await;
+    });
+}
+
+#[test]
 fn a_missing_segment_comes_from_a_replica_that_has_compacted_it() {
     run(async {
         let configs = [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.01")];

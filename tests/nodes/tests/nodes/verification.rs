@@ -72,13 +72,13 @@ fn a_read_error_is_retriable_while_another_replica_exists() {
 }
 
 #[test]
-fn a_follower_that_rejects_a_batch_makes_the_leader_verify_it() {
+fn a_new_follower_makes_the_leader_verify_its_log() {
     run(async {
         let (cluster, _) = start(&[2], "").await;
         cluster.disk(2).flip(Path::new(SECOND_SEGMENT), 65, 1).expect("it exists");
         reassign(&cluster.client(1).await, "t", &[2, 3]).await;
         sleep(Duration::from_secs(10)).await;
-        assert_eq!(faults(&cluster, 2).await, [fault_kind::CORRUPT]);
+        assert_eq!(faults(&cluster, 2).await, [fault_kind::CORRUPT, fault_kind::MOVE_WAITING]);
     });
 }
 

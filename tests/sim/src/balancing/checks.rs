@@ -70,9 +70,10 @@ fn broken_rule(
     } else if is_replica && !after.replicas.contains(&to) {
         coverage.count(Event::MoveCanceled);
     }
+    // The target is an additional member of the ISR while it verifies its log.
     if is_single
         && is_replica
-        && after.isr.len() < before.isr.len()
+        && after.isr.len() < before.isr.iter().filter(|node| **node != to).count()
         && after.leader_recovery_state == before.leader_recovery_state
     {
         Some("a move made the ISR smaller")

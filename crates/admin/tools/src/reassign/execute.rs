@@ -97,7 +97,7 @@ impl ReassignProgress {
         let estimate = match Duration::try_from_secs_f64(now.as_secs_f64() * bytes as f64 / copied as f64) {
             _ if self.is_stalled(now) => {
                 format!(
-                    ", no progress for {}: see `kastle brokers moves` and `kastle cluster check`",
+                    ", no progress for {}: see `kastle brokers moves` and `kastle doctor`",
                     time::format_duration(stalled_for)
                 )
             }
@@ -130,7 +130,7 @@ mod tests {
         };
         check(5, 4, 9_000, "0 of 4 partitions, 0 B of 9.0 kB");
         check(20, 3, 8_000, "1 of 4 partitions, 1.0 kB of 9.0 kB, about 3 min remaining");
-        let hint = "no progress for 40 s: see `kastle brokers moves` and `kastle cluster check`";
+        let hint = "no progress for 40 s: see `kastle brokers moves` and `kastle doctor`";
         check(60, 3, 8_000, &format!("1 of 4 partitions, 1.0 kB of 9.0 kB, {hint}"));
         check(90, 1, 0, "3 of 4 partitions, 9.0 kB of 9.0 kB");
     }

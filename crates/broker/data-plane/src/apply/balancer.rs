@@ -9,6 +9,11 @@ use crate::partitions::plane::PlaneState;
 impl MetadataApplier {
     pub(super) fn follow_move(&mut self, action: MoveAction) {
         let plane = &self.plane;
+        if let MoveAction::Start { key, .. } | MoveAction::End { key, .. } = &action
+            && let Some(partition) = plane.partition(*key)
+        {
+            partition.peek().faults.copy_error = None;
+        }
         match action {
             MoveAction::End { key, relocation } => {
                 self.incoming.remove(&key);

@@ -7,7 +7,6 @@ use model::Millis;
 use replica::RoleTransition;
 
 use crate::apply::MetadataApplier;
-use crate::partitions::incoming::IncomingCopy;
 use crate::partitions::partition::{PartitionActions, PartitionKey, PartitionState};
 use crate::replication::fetchers::FetcherChanges;
 
@@ -31,7 +30,10 @@ impl MetadataApplier {
             }
             self.unrestored.remove(&key);
             let Some(plan) = role::plan(self.view(), key) else { continue };
-            let (transition, outcome) = assign(&mut partition.write(), now, &plan);
+            let mut state = partition.write();
+            let (transition, outcome) = assign(&mut state, now, &plan);
+            self.plane.assign_move(key, &mut state, &plan);
+            drop(state);
             if plan.forgets_sequences_before.is_some() {
                 self.plane.txn_hooks.restored.add(key);
             }
@@ -55,12 +57,6 @@ fn assign(
     plan: &RolePlan<'_>,
 ) -> (RoleTransition, PartitionActions) {
     state.is_handing_over = plan.is_handing_over;
-    state.incoming = plan.incoming.map(|planned| {
-        let known = state.incoming.take().filter(|it| it.started_at == planned.started_at);
-        let mut copy = known.unwrap_or_else(|| Box::new(IncomingCopy::new(planned.started_at)));
-        copy.replaces_follower = planned.replaces_follower;
-        copy
-    });
     state.remote.observe_restore(plan.restore, state.settings.topic.remote.is_enabled);
     if let Some(log) = &mut state.log {
         log.observe_election(plan.unclean_epoch, plan.is_in_isr);

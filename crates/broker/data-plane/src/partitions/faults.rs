@@ -31,6 +31,8 @@ pub struct FaultState {
     pub unopened: Option<(PathBuf, String)>,
     /// The error of the last compaction, and the log start offset at that time.
     pub cleaner_error: Option<(Offset, String)>,
+    /// The reason why the last copy to this broker failed, since a move of the balancer last started or ended.
+    pub copy_error: Option<String>,
     /// Whether the last pass was postponed because it could evict trash entries.
     pub is_compaction_postponed: bool,
     /// The reason why the coordinator shard did not load, and the leader epoch of the attempt.

@@ -1,4 +1,4 @@
-//! Reports the damage of logs, and handles failed reads.
+//! Reports the damage of logs, handles failed reads, and requests the verifications for moves.
 //!
 //! A reader that fails only queues a suspicion. Only a verification records damage, so a read that races with a
 //! truncation or a removal causes no false alarm.
@@ -6,8 +6,9 @@
 use std::ops::Range;
 use std::path::Path;
 
+use apply_plan::role::RolePlan;
 use log::{Log, LogError};
-use model::{ErrorCode, Offset};
+use model::{ErrorCode, NodeId, Offset};
 use records::batch::Batches;
 
 use crate::partitions::partition::{Partition, PartitionError, PartitionKey, PartitionState};
@@ -48,6 +49,45 @@ impl PlaneState {
         self.integrity.stats().detections += u64::from(earlier.is_empty());
         self.set_damaged(partition.key, !damage.is_empty());
         partition.waiters.wake();
+    }
+
+    /// Follows the start, the progress and the end of a reassignment or a copy.
+    pub fn assign_move(&self, key: PartitionKey, state: &mut PartitionState, plan: &RolePlan<'_>) {
+        if plan.reassignment.is_some() || state.moving.is_some() {
+            state.moving.get_or_insert_default().assign(self.options.node, plan);
+            self.advance_move(key, state);
+            state.moving.take_if(|it| it.has_ended());
+        }
+    }
+
+    /// Has a leader's log verified if a `follower` outside the ISR, which fetches `offset`, is new or has none of its records.
+    pub fn observe_copy(
+        &self,
+        key: PartitionKey,
+        state: &mut PartitionState,
+        follower: NodeId,
+        offset: Offset,
+    ) {
+        let is_adding = state.moving.as_ref().is_some_and(|it| it.is_adding(follower));
+        let Ok((log, leader)) = state.as_leader() else { return };
+        let is_copy = (is_adding || offset <= log.start_offset())
+            && offset < log.end_offset()
+            && leader.is_follower(follower)
+            && leader.isr().all(|node| node != follower);
+        if is_copy && state.moving.get_or_insert_default().add_target(follower) {
+            self.advance_move(key, state);
+        }
+    }
+
+    /// Queues the verification for a move if it is due, and reports it if it is done. Does no IO.
+    pub fn advance_move(&self, key: PartitionKey, state: &mut PartitionState) {
+        let Some(moving) = &mut state.moving else { return };
+        if let Some(canceled) = moving.begin_verification(self.options.clock.now()) {
+            self.integrity.moves.send_modify(|queue| {
+                queue.insert(key, canceled);
+            });
+        }
+        self.options.broker.report_verified(key, moving.verified_in());
     }
 
     /// Queues a verification of the segment that has `offset`. Does no IO.

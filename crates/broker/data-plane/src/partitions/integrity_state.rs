@@ -8,12 +8,15 @@ use apply_plan::PartitionKey;
 use locks::{Mutex, MutexGuard, watch};
 use log::integrity::Damage;
 use model::{Offset, Timestamp};
+use tokio_util::sync::CancellationToken;
 
 /// The verification state of a broker. Take no partition lock while holding one of its locks.
 #[derive(Default)]
 pub struct IntegrityState {
     /// The ranges to verify. The first one stays until its result is recorded.
     pub suspects: watch::Sender<VecDeque<(PartitionKey, Range<Offset>)>>,
+    /// The verifications for moves that have not started, each with the token that cancels it.
+    pub moves: watch::Sender<BTreeMap<PartitionKey, CancellationToken>>,
     reported: Mutex<BTreeMap<PartitionKey, Vec<Damage>>>,
     stats: Mutex<IntegrityInspection>,
 }

@@ -1,6 +1,6 @@
 //! Tracks the requested moves of replicas between log directories.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 
 use locks::{Mutex, MutexGuard};
@@ -66,9 +66,13 @@ impl DirMoves {
         std::mem::take(&mut self.lock().completed)
     }
 
-    /// Returns the next pending move and its destination.
-    pub fn first(&self) -> Option<(PartitionKey, usize)> {
-        self.lock().pending.iter().next().map(|(key, pending)| (*key, pending.to))
+    /// Returns the next pending move that is not `skipped`, and its destination.
+    pub fn first(&self, skipped: &BTreeSet<PartitionKey>) -> Option<(PartitionKey, usize)> {
+        self.lock()
+            .pending
+            .iter()
+            .map(|(key, pending)| (*key, pending.to))
+            .find(|(key, _)| !skipped.contains(key))
     }
 
     /// Whether the move to `to` is still pending.

@@ -26,7 +26,7 @@ use replica::{
 
 use crate::partitions::batch_traces::{BatchTracer, TraceFlag};
 use crate::partitions::faults::FaultState;
-use crate::partitions::incoming::IncomingCopy;
+use crate::partitions::move_state::MoveState;
 use crate::partitions::remote::RemoteLog;
 use crate::partitions::removal_plan::RetentionPlan;
 use crate::partitions::repair_status::RepairStatus;
@@ -90,8 +90,8 @@ pub struct PartitionState {
     pub is_unverified: bool,
     /// Whether the balancer is about to give the leadership to another broker, which may lack uncommitted records.
     pub is_handing_over: bool,
-    /// The balancer's running move to this broker.
-    pub incoming: Option<Box<IncomingCopy>>,
+    /// Its part in a reassignment or in the copy for a replaced disk.
+    pub moving: Option<Box<MoveState>>,
 }
 
 /// The parameters of a read from one partition.
@@ -354,7 +354,7 @@ impl PartitionState {
             discarded_at: None,
             is_unverified: false,
             is_handing_over: false,
-            incoming: None,
+            moving: None,
         }
     }
 
@@ -437,13 +437,6 @@ impl PartitionState {
         self.is_syncing = false;
         self.dirty_since = None;
         self.replica.go_offline();
-    }
-
-    /// Records why the balancer's copy to this broker cannot complete, if there is one.
-    pub fn fail_incoming(&mut self, error: String) {
-        if let Some(copy) = &mut self.incoming {
-            copy.error = Some(error);
-        }
     }
 
     /// Records why the log cannot be compacted.
@@ -625,6 +618,7 @@ impl PartitionState {
     ) -> Result<(LogReadResult, PartitionActions), PartitionError> {
         self.used_at = Some(now);
         let is_incomplete = self.lacks_oldest_records();
+        let limit = self.moving.as_ref().and_then(|it| it.read_limit(reader.node));
         let (log, leader) = self.as_leader_in(params.current_epoch)?;
         if !leader.is_follower(reader.node) {
             return Err(PartitionError::NotLeader);
@@ -672,7 +666,8 @@ impl PartitionState {
                 &mut effects,
             );
         }
-        let (high_watermark, upper) = (leader.high_watermark(), log.end_offset());
+        let (high_watermark, end) = (leader.high_watermark(), log.end_offset());
+        let upper = limit.map_or(end, |limit| limit.clamp(params.offset, end));
         let mut actions = PartitionActions::from_effects(effects);
         actions.wake |= has_start_changed;
         let log_start = log.recorded_start_offset();

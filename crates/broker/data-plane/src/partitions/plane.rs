@@ -184,6 +184,7 @@ impl PlaneState {
     pub fn remove(&self, key: PartitionKey) -> Option<Arc<Partition>> {
         let removed = self.partitions.write().unwrap_or_else(PoisonError::into_inner).remove(&key);
         self.set_damaged(key, false);
+        self.options.broker.report_verified(key, None);
         self.integrity.reported().remove(&key);
         removed.inspect(|partition| self.removed_traffic.add(&partition.name.topic, &partition.traffic))
     }

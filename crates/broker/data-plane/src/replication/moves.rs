@@ -12,19 +12,28 @@
 
 mod copy;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::partitions::plane::PlaneState;
+
+/// The interval at which the moves of damaged logs look for the end of the repair.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Moves replicas until the node stops.
 pub async fn run(plane: Arc<PlaneState>) {
     let stop = plane.stop.clone();
     let moving = async {
         loop {
-            while let Some((key, to)) = plane.moves.first() {
+            let damaged: BTreeSet<_> = plane.integrity.reported().keys().copied().collect();
+            if let Some((key, to)) = plane.moves.first(&damaged) {
                 copy::move_replica(&plane, key, to).await;
+            } else if plane.moves.all().is_empty() {
+                plane.moves.wait_for_request().await;
+            } else {
+                tokio::time::sleep(REPAIR_INTERVAL).await;
             }
-            plane.moves.wait_for_request().await;
         }
     };
     tokio::select! {

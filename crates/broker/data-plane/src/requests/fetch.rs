@@ -330,6 +330,7 @@ impl FetchContext {
                 // Only the first read updates the follower's position.
                 let mut state = if first { partition.write() } else { partition.peek() };
                 let reader = self.plane.restrict_degraded(reader, partition.key, &state);
+                self.plane.observe_copy(partition.key, &mut state, reader.node, at.offset);
                 let read = state.read_as_follower(now, reader, &at, first);
                 facts = removal_facts::encode(&self.plane, partition, &state, &at);
                 let start = read.as_ref().ok().map(|(out, _)| out.log_start);

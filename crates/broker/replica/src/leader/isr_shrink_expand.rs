@@ -12,6 +12,13 @@ use super::{
 };
 
 impl Leader {
+    /// Proposes the current ISR, which makes the controller complete a reassignment that has caught up.
+    pub fn confirm_isr(&mut self, effects: &mut Vec<LeaderEffect>) {
+        if self.pending.is_none() {
+            self.propose_isr(self.isr.clone(), effects);
+        }
+    }
+
     /// Proposes adding an eligible follower that has reached both the high watermark and the start of this
     /// leader epoch.
     pub(super) fn maybe_expand_isr(&mut self, from: NodeId, effects: &mut Vec<LeaderEffect>) {
@@ -80,8 +87,10 @@ impl Leader {
                 self.isr = isr.into_iter().collect();
                 self.pending = None;
             }
-            // The metadata already delivered this state or a newer one.
-            AlterPartitionResult::Committed { .. } => {}
+            // The metadata already delivered this state or a newer one. A proposal without a change gets no new epoch.
+            AlterPartitionResult::Committed { .. } => {
+                self.pending.take_if(|pending| pending.isr == self.isr);
+            }
             AlterPartitionResult::Rejected => self.pending = None,
             AlterPartitionResult::Unknown => {
                 if let Some(pending) = &mut self.pending {

@@ -60,6 +60,7 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
         check_held(node, report);
         check_unconfirmed(node, report);
         check_postponed(node, report);
+        check_moves(node, report);
         check_evicted(node, report);
         // A node that has a trash repeats its entries in `retained`.
         match records.trash.is_empty() {
@@ -135,6 +136,20 @@ fn check_unconfirmed(node: &NodeObservation, report: &mut HealthReport) {
                 "start these brokers, with their disks: {peers}. If one cannot return, start all others and use `kastle \
                  leaders elect --unclean TOPIC:PARTITION`, which loses the records that no running replica has"
             ),
+        );
+    }
+}
+
+/// Reports the logs for which moves wait.
+fn check_moves(node: &NodeObservation, report: &mut HealthReport) {
+    let waits: Vec<String> =
+        node.faults(fault_kind::MOVE_WAITING).map(|it| format!("{} ({})", name(it), it.error)).collect();
+    if !waits.is_empty() {
+        report.warn(
+            (Check::Records, "move-waiting"),
+            &[node.id],
+            format!("moves wait for logs on broker {}: {}", node.id, text::some_of(&waits)),
+            "leave the old replicas running; each move continues once its log is verified or repaired",
         );
     }
 }

@@ -83,6 +83,9 @@ fn partition(record: &PartitionChangeRecord, change: &Change, facts: &BatchFacts
         None if record.cause != 0 => unknown(),
         None => derive(record, change, facts).unwrap_or_else(unknown),
     };
+    if record.cause == ChangeCause::ReplicaVerified as i8 && record.removing_replicas.is_some() {
+        found.text += "; the reassignment completed";
+    }
     match &record.compared_logs[..] {
         [] => {}
         [only] => found.text += &format!("; broker {} had the only available replica", only.broker_id),
@@ -236,6 +239,7 @@ fn describe(stored: ChangeCause, broker: i32) -> Cause {
         }
         C::LogDamaged => ("log-damaged", "restarted, and found its log of this partition damaged"),
         C::ReplicaDamaged => ("replica-damaged", "reported its replica as damaged"),
+        C::ReplicaVerified => ("replica-verified", "verified its replica"),
         C::DamageEnded => ("damage-ended", "no longer reports its replica as damaged"),
         C::LogMissing => ("log-missing", "restarted without its log of this partition"),
         C::BrokerUnregistered => ("broker-unregistered", "was unregistered"),

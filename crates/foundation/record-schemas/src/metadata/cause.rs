@@ -65,10 +65,12 @@ pub enum ChangeCause {
     DamageEnded = 28,
     /// The complete replicas returned from unclean stops, so the controller compared their logs. The election is clean.
     LogsCompared = 29,
+    /// A broker verified and synced its replica for a reassignment.
+    ReplicaVerified = 30,
 }
 
 impl ChangeCause {
-    const ALL: [Self; 29] = [
+    const ALL: [Self; 30] = [
         Self::ConnectionRefused,
         Self::BrokerUnresponsive,
         Self::SessionExpired,
@@ -98,6 +100,7 @@ impl ChangeCause {
         Self::ReplicaDamaged,
         Self::DamageEnded,
         Self::LogsCompared,
+        Self::ReplicaVerified,
     ];
 
     /// Decodes a record's `cause`. Returns `None` if it has none, or one of a later release.

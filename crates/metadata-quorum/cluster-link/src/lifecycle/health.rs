@@ -3,10 +3,10 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use model::{MetadataStatus, Offset, PartitionIndex, TopicId};
+use model::{MetadataStatus, Offset, PartitionEpoch, PartitionIndex, TopicId};
 use quorum::Observer;
 use tokio::time::Instant;
-use wire::broker_damage::DamageReport;
+use wire::broker_damage::{DamageReport, VerificationReport};
 use wire::broker_health::{self, HealthReport};
 use wire::messages::BrokerHeartbeatRequest;
 
@@ -17,6 +17,7 @@ use super::{BrokerLifecycle, BrokerState};
 pub(super) struct ReportedHealth {
     report: HealthReport,
     damage: DamageReport,
+    verified: VerificationReport,
     write_latency: Duration,
     pub(super) accepts_fencing: bool,
 }
@@ -36,6 +37,16 @@ impl BrokerState {
         self.health.send_if_modified(|current| {
             let damaged = &mut current.damage.partitions;
             if is_damaged { damaged.insert(partition) } else { damaged.remove(&partition) }
+        });
+    }
+
+    /// Reports at once that a replica is verified for the reassignment in `epoch`. `None` ends the report.
+    pub fn report_verified(&self, partition: (TopicId, PartitionIndex), epoch: Option<PartitionEpoch>) {
+        self.health.send_if_modified(|current| {
+            let verified = &mut current.verified.partitions;
+            let earlier = verified.remove(&partition);
+            verified.extend(epoch.map(|it| (partition, it)));
+            epoch.is_some() && epoch != earlier
         });
     }
 
@@ -99,7 +110,7 @@ impl BrokerLifecycle {
         let request = broker_health::with_write_latency(request, health.write_latency);
         health
             .report
-            .add_to(health.damage.add_to(request))
+            .add_to(health.damage.add_to(health.verified.add_to(request)))
             .with_want_fence(is_ignored && health.accepts_fencing)
     }
 }

@@ -19,12 +19,14 @@ pub enum Exclusion {
     Degraded,
     /// Another broker advertises the same address. It is not known which of them the clients reach.
     SharedAddress { address: String, other: NodeId },
+    /// It does not reach itself at an advertised address, with this error.
+    WrongAddress(String),
 }
 
 impl Exclusion {
     /// Whether the broker is still a reliable follower, so that it may get a repair that no other broker can.
     pub fn allows_repairs(&self) -> bool {
-        matches!(self, Self::SharedAddress { .. })
+        matches!(self, Self::SharedAddress { .. } | Self::WrongAddress(_))
     }
 }
 
@@ -32,7 +34,8 @@ impl Exclusion {
 pub fn find(image: &Image, reports: &BTreeMap<NodeId, &LoadReport>) -> BTreeMap<NodeId, Exclusion> {
     let dissenters = |own: &LoadReport| reports.values().filter(|it| difference(own, it).is_some()).count();
     let reference = reports.values().copied().min_by_key(|it| dissenters(it));
-    let mut exclusions = shared_addresses(image, reports);
+    let mut exclusions = wrong_addresses(reports);
+    exclusions.extend(shared_addresses(image, reports));
     for broker in image.brokers().filter(|it| is_active(it)) {
         let exclusion =
             match reports.get(&broker.id).zip(reference).map(|(own, other)| difference(own, other)) {
@@ -50,6 +53,18 @@ fn difference<'a>(own: &'a LoadReport, other: &LoadReport) -> Option<&'a BrokerS
     own.settings
         .iter()
         .find(|ours| other.settings.iter().any(|it| it.name == ours.name && it.value != ours.value))
+}
+
+/// Finds the addresses that fail on a minority of the brokers. Otherwise the listener is probably for another network.
+fn wrong_addresses(reports: &BTreeMap<NodeId, &LoadReport>) -> BTreeMap<NodeId, Exclusion> {
+    let failures = |listener: &str| {
+        reports.values().flat_map(|it| &it.address_errors).filter(|it| it.listener == listener).count()
+    };
+    let wrong = reports.iter().filter_map(|(&node, report)| {
+        let found = report.address_errors.iter().find(|it| 2 * failures(&it.listener) < reports.len())?;
+        Some((node, Exclusion::WrongAddress(found.error.clone())))
+    });
+    wrong.collect()
 }
 
 /// Finds the addresses that several brokers advertise. One that all have is deliberate, like `localhost` for local tools.

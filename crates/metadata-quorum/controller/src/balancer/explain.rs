@@ -305,6 +305,11 @@ fn excluded_broker(node: NodeId, exclusion: &Exclusion) -> BalancerProblem {
             (false, format!("it differs from other brokers in {name}"), SAME_SETTINGS)
         }
         Exclusion::Degraded => (false, "it is degraded".to_owned(), "run `kastle doctor`"),
+        Exclusion::WrongAddress(error) => (
+            true,
+            format!("its advertised address {error}"),
+            "correct advertised.listeners, or the DNS entry or proxy behind it",
+        ),
         Exclusion::SharedAddress { address, other } => (
             true,
             format!("broker {other} also advertises {address}"),

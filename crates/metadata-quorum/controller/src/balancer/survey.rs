@@ -313,7 +313,7 @@ impl<'a> Survey<'a> {
         // A replica on a full or failed disk does not catch up by waiting.
         let is_catching_up = |(node, report): &&(NodeId, Option<&ReplicaLoad>)| {
             let disk = report
-                .filter(|it| !it.is_damaged)
+                .filter(|_| !partition.is_damaged(*node))
                 .and_then(|it| self.directories.disk_at(*node, it.directory));
             disk.is_some_and(|disk| self.cluster.disks[disk].room(1.0, true) > 0.0)
                 && presence.unchanged_for(*node, *now) < config.broker_timeout
@@ -335,11 +335,18 @@ impl<'a> Reported<'a> {
         self.replicas.iter().find(|(other, _)| *other == node)?.1
     }
 
+    /// The report adds the faults that have no mark: an offline or superseded log, and any fault on release 0.4.
+    fn is_damaged(&self, node: NodeId) -> bool {
+        self.state.damaged_replicas().contains(&node) || self.report_of(node).is_some_and(|it| it.is_damaged)
+    }
+
+    fn has_damaged_leader(&self) -> bool {
+        self.state.leader.is_some_and(|leader| self.is_damaged(leader))
+    }
+
     /// Whether the log of a replica other than an incomplete copy is damaged.
     fn has_damaged_log(&self) -> bool {
-        self.replicas
-            .iter()
-            .any(|(node, it)| it.is_some_and(|it| it.is_damaged) && !self.state.adding.contains(node))
+        self.replicas.iter().any(|(node, _)| self.is_damaged(*node) && !self.state.adding.contains(node))
     }
 
     fn mobility(&self, min_isr: usize) -> Mobility {
@@ -348,7 +355,7 @@ impl<'a> Reported<'a> {
             _ if state.is_reassigning() || state.running_move().is_some() => Mobility::Moving,
             // Its size is unknown until the next report.
             Some(None) => Mobility::Moving,
-            None | Some(Some(ReplicaLoad { is_damaged: true, .. })) => Mobility::NoSource,
+            leader if leader.is_none() || self.has_damaged_leader() => Mobility::NoSource,
             _ if self.has_damaged_log() => Mobility::Repair,
             // The minimum ISR is capped at the number of replicas, which a move raises. Producers would be rejected meanwhile.
             _ if state.replicas.len() < min_isr => Mobility::Local,
@@ -367,10 +374,8 @@ impl<'a> Reported<'a> {
             Some(MoveKind::Directory) => (self.bytes, target.and_then(moved_size), BrokerLoads::default()),
             _ => (0, Some(0), load(true).plus(-1.0, &load(false))),
         };
-        let is_leader_damaged =
-            self.state.leader.and_then(|it| self.report_of(it)).is_some_and(|it| it.is_damaged);
         let is_source_damaged =
-            is_leader_damaged || self.has_damaged_log() && stored.goal != Goal::Repair as i8;
+            self.has_damaged_leader() || self.has_damaged_log() && stored.goal != Goal::Repair as i8;
         let copy_error = target.and_then(|it| it.copy_error.as_deref());
         Progress {
             name: self.name.clone(),

@@ -1,14 +1,15 @@
-//! Stores the damage that a broker reports, and demotes its damaged leaders.
+//! Stores the damage and the verifications that a broker reports, and demotes its damaged leaders.
 //!
 //! - A damaged replica stays in the ISR, because it still accepts writes.
 //! - Its leadership moves only to an ISR member that is neither damaged nor degraded, so it never moves in a circle.
 //! - Only an active broker ends the damage, in an online directory. Any other may not have examined the log.
-//! - The record that ends the damage also completes a reassignment that waited for it.
+//! - The record that ends the damage, or stores the last verification, also completes a reassignment that waited for it.
 
 use metadata::BrokerRegistration;
 use model::NodeId;
 use record_schemas::metadata::{ChangeCause, MetadataRecord, PartitionChangeRecord};
-use wire::broker_damage::DamageReport;
+use wire::broker_damage::{DamageReport, VerificationReport};
+use wire::messages::BrokerHeartbeatRequest;
 
 use crate::cause::set_cause;
 use crate::fence::TopicElectionConfig;
@@ -39,6 +40,33 @@ pub(crate) fn handle_report(
     // The decision may span batches, and the damage must be stored before the broker is unfenced.
     changes.append(records);
     *records = changes;
+}
+
+/// Stores the verifications in a heartbeat. If it has other `records`, they wait for the next one.
+pub(crate) fn handle_verifications(
+    view: &ControllerView<'_>,
+    broker: &BrokerRegistration,
+    request: &BrokerHeartbeatRequest,
+    records: &mut Vec<MetadataRecord>,
+) {
+    if !records.is_empty() || !is_active(broker) {
+        return;
+    }
+    let (node, damage) = (broker.id, DamageReport::of(request));
+    for (key, epoch) in VerificationReport::of(request).partitions {
+        let Some(topic) = view.image.topic_by_id(key.0) else { continue };
+        let Some(partition) = topic.partition(key.1) else { continue };
+        let is_current = partition.partition_epoch == epoch && partition.leader.is_some();
+        if is_current && partition.awaits_verification(node) && damage.is_intact(key) {
+            let rules = TopicElectionConfig::for_topic(view, topic).for_partition(partition);
+            let mut change = PartitionChangeBuilder::new(partition, rules);
+            change.verified.push(node);
+            let record =
+                change.build(key, |other, dir| view.can_lead(other, dir), |other| view.default_dir(other));
+            records.extend(record.map(MetadataRecord::from));
+        }
+    }
+    set_cause(records, ChangeCause::ReplicaVerified, Some(node));
 }
 
 /// Stores new damage. The record changes nothing else, so it does not invalidate the decision's other records.
@@ -100,13 +128,14 @@ fn clear(view: &ControllerView<'_>, key: TopicIdPartition, node: NodeId) -> Opti
 #[cfg(test)]
 mod tests {
     use model::{ErrorCode, PartitionIndex};
-    use wire::broker_damage::DamageReport;
+    use record_schemas::metadata::{BrokerRegistrationChangeRecord, SettingValue};
+    use wire::broker_damage::{DamageReport, VerificationReport};
     use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
     use wire::messages::{AlterPartitionReassignmentsRequest, BrokerHeartbeatRequest, BrokerId, topic};
 
     use crate::demote::tests::{report, request, send, three_brokers};
     use crate::requests::{elect_leaders, reassign};
-    use crate::testing::{TestCluster, assert_lines, topic_id};
+    use crate::testing::{TestCluster, assert_lines, epoch, topic_id};
 
     /// Returns a heartbeat that reports `t-0`, and a partition that does not exist.
     fn damaged(node: i32) -> BrokerHeartbeatRequest {
@@ -185,6 +214,30 @@ mod tests {
             assert!(records.starts_with("t-0 leader=1 isr=1,2 replicas=1,2 removing= "), "{records}");
             assert_eq!(cluster.image.damaged_partitions().count(), 0);
         }
+    }
+
+    #[test]
+    fn a_reassignment_needs_its_own_verification_from_each_broker_that_supports_it() {
+        let mut cluster = three_brokers("replicas=1,2,3 leader=1 removing=2 verified=1");
+        let settings = vec![SettingValue { name: "log.retention.bytes".to_owned(), value: "-1".to_owned() }];
+        let upgrade = BrokerRegistrationChangeRecord {
+            broker_id: 1,
+            broker_epoch: epoch(1),
+            settings,
+            ..Default::default()
+        };
+        cluster.replay(&[upgrade.into()]);
+        let key = (topic_id("t"), PartitionIndex::new(0));
+        let verified = |cluster: &TestCluster| {
+            let partition = cluster.image.partition(key.0, key.1).expect("it exists");
+            VerificationReport { partitions: [(key, partition.partition_epoch)].into() }.add_to(request(1))
+        };
+        let stale = verified(&cluster);
+        assert_lines(&reassign_to(&mut cluster, Some([1, 2])).0, "t-0 removing=3");
+        assert_lines(&send(&mut cluster, &stale), "");
+        let current = verified(&cluster);
+        let records = send(&mut cluster, &current);
+        assert!(records.starts_with("t-0 leader=1 isr=1,2 replicas=1,2 removing= "), "{records}");
     }
 
     #[test]

@@ -69,6 +69,7 @@ fn decide(before: &str, target: &str) -> String {
         min_insync_replicas: before["min"].parse().expect("a number"),
         elr_enabled: before.contains_key("elr"),
         degraded: Vec::new(),
+        verifiable: Vec::new(),
     };
     let mut change = PartitionChangeBuilder::new(&state, rules);
     change.isr = nodes(target.get("isr"));

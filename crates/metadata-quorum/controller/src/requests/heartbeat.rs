@@ -113,6 +113,7 @@ pub fn decide(
     records.extend(crate::agreed_settings::complete_registration(broker, request));
     demote::handle_report(view, broker, HealthReport::of(request), &mut records);
     demote::damage::handle_report(view, broker, &DamageReport::of(request), &mut records);
+    demote::damage::handle_verifications(view, broker, request, &mut records);
     let session_update = if starts_shutdown {
         let last = i64::try_from(records.len()).expect("the record count fits in an i64") - 1;
         SessionUpdate::ControlledShutdown {

@@ -1,8 +1,8 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455).
 //!
-//! A reassignment first sets the replicas to the target replicas followed by those to be removed. The change
-//! that brings the last adding replica into the ISR, usually from AlterPartition, also removes the old
-//! replicas. Canceling restores the original replicas.
+//! A reassignment first sets the replicas to the target replicas followed by those to be removed. Those
+//! are removed once the adding replicas are in the ISR, and its remaining members have verified and synced their
+//! logs. Canceling restores the original replicas.
 
 use std::collections::BTreeSet;
 

@@ -9,6 +9,7 @@ mod access;
 mod clocks;
 mod facts;
 mod integrity;
+mod load;
 mod log;
 mod mirrors;
 mod probe;

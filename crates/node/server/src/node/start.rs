@@ -281,6 +281,7 @@ impl NodeStartup {
                 listeners: OnceLock::new(),
                 samples: OnceLock::new(),
                 open_console_keys: OnceLock::new(),
+                addresses_reached: OnceLock::new(),
             },
         })
     }

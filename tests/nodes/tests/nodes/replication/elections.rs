@@ -220,6 +220,7 @@ fn replica_that_missed_an_unclean_election_and_a_reassignment_becomes_stray() {
         tokio::time::sleep(Duration::from_secs(10)).await;
         elect_stale_replica(&mut cluster).await;
         reassign(&cluster.client(1).await, "t", &[3]).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
         ["n1", "n3"].into_iter().for_each(|other| cluster.network.heal_partition("n2", other));
         tokio::time::sleep(Duration::from_secs(90)).await;
         assert!(has_copy(&cluster, 2, "-stray/", "only here"));
@@ -297,6 +298,7 @@ fn reassignment_completes_when_its_target_is_elected_uncleanly() {
         cluster.stop(2).await;
         reassign(&client, "t", &[3]).await;
         assert_eq!(elect_unclean(&client).await, [ErrorCode::None]);
+        tokio::time::sleep(Duration::from_secs(1)).await;
         start(&mut cluster, &[2]).await;
         tokio::time::sleep(Duration::from_secs(5)).await;
         let entries = cluster.disk(2).list(Path::new("/data")).expect("no fault");

@@ -61,6 +61,7 @@ fn a_reassigned_log_with_records_that_a_rolled_back_leader_lacks_is_a_stray() {
             let (mut cluster, client) = restart_leader("1", is_rolled_back).await;
             wait_for_isr(&client, "t", "2 [2]").await;
             reassign(&client, "t", &[2]).await;
+            sleep(Duration::from_secs(1)).await;
             cluster.boot(3).await;
             cluster.ready(3).await;
             sleep(Duration::from_secs(5)).await;

@@ -167,14 +167,6 @@ fn process_partition(
     let start = state.log.as_ref().map(Log::start_offset);
     let bytes = data.records.as_ref().map_or(0, |records| records.len());
     position.partition.traffic.add(TrafficCounter::ReplicationBytesIn, bytes);
-    if let (Some(copy), Some(records)) = (&state.incoming, &data.records)
-        && !state.settings.topic.cleanup.compact
-        && let Err(error) = copy.check_gaps(position.offset, records)
-    {
-        tracing::error!(partition = %name, %leader, error, "cannot copy a replica");
-        state.fail_incoming(error);
-        return PartitionOutcome::Failed;
-    }
     let result = match diverging(data) {
         Some(theirs) => truncate(plane, &position.partition, &mut state, theirs),
         None if misses_tombstones(&state, data) => copy_again(plane, &position.partition, &mut state),
@@ -192,7 +184,7 @@ fn process_partition(
                 plane.suspect_error(position.partition.key, error);
                 state.fail_if_poisoned();
             } else {
-                state.fail_incoming(format!("the leader's log is corrupt: {error}"));
+                state.faults.copy_error = Some(format!("the leader's log is corrupt: {error}"));
             }
             return PartitionOutcome::Failed;
         }
@@ -217,9 +209,17 @@ fn process_partition(
     }
     let is_due = state.settings.flush_records().is_some_and(|limit| state.unsynced_records() >= limit);
     let dirty_since = state.dirty_since;
-    let caught_up = state.incoming.as_mut().filter(|_| end.get() >= data.high_watermark);
+    let caught_up = state
+        .moving
+        .as_mut()
+        .filter(|_| end.get() >= data.high_watermark && completes_moves_unverified(plane));
     let is_due = is_due || caught_up.is_some_and(|it| it.takes_sync(plane.options.clock.now(), dirty_since));
     if is_due { PartitionOutcome::Sync(end) } else { PartitionOutcome::Applied }
+}
+
+/// Whether the controller removes an old replica as soon as the new one joins the ISR, as Kafka and earlier releases do.
+fn completes_moves_unverified(plane: &PlaneState) -> bool {
+    plane.options.broker.controller_ignores_health() || plane.options.published.get().zookeeper.is_some()
 }
 
 /// Whether the partition's leader, epoch and log end offset are unchanged since the request.

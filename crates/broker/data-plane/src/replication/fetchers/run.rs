@@ -246,7 +246,7 @@ impl FetcherTask {
             // The next fetch reports the new log start offset to the leader, so a crash must not undo it.
             checkpoint::rewrite_invalid(&self.plane, LOG_START).await;
         }
-        // Required by `flush.messages`, and for the balancer's copies: the next fetch acknowledges these records to the leader.
+        // Required by `flush.messages`, and for new replicas: the next fetch acknowledges these records to the leader.
         for (partition, end) in to_sync {
             if let Err(error) = durability::sync_to(&self.plane, &partition, end).await {
                 tracing::error!(partition = %partition.name, %error, "cannot sync a follower's log");

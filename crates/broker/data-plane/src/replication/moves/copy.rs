@@ -3,6 +3,9 @@
 //! The future log follows the current log by the rules of replication, and is truncated where their epochs
 //! diverge. It replaces the current log under the partition lock, once both have the same offsets and no sync
 //! is in progress.
+//!
+//! The current log is verified before the copy, and a damaged one waits for its repair. Both logs are verified once the
+//! copy has caught up, so that records lost in the meantime do not become a gap in the new log.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,12 +14,15 @@ use std::time::Duration;
 use disk::descriptors::is_exhausted;
 use log::ClosedLog;
 use log::checkpoint::PER_LOG_CHECKPOINTS;
+use log::integrity::{Verifier, VerifyOptions, VerifyOutcome};
 use log::{AppendError, Log, LogError, RecoveryParams};
-use model::{Offset, TrashCause};
+use model::Offset;
 use removal::Proposal;
 use replica::{Divergence, EpochEnd, EpochValidation, LeaderInput};
 
+use crate::integrity::verify;
 use crate::partitions::checkpoint;
+use crate::partitions::integrity::WHOLE_LOG;
 use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::storage::disk_space::{self, SpaceLevel};
@@ -33,6 +39,8 @@ const SWAP_BACKOFF: Duration = Duration::from_millis(10);
 enum MoveStep {
     /// This many bytes were copied.
     Copied(usize),
+    /// The copy has caught up and is intact.
+    Verified,
     /// The copy has caught up, but could not be swapped in yet.
     Busy,
     /// The copy has replaced the log.
@@ -50,31 +58,25 @@ enum MoveError {
     Append(#[from] AppendError),
     #[error("cannot read the current log: {0}")]
     Read(std::io::Error),
-    #[error(transparent)]
-    Lookup(LogError),
     #[error("cannot swap the logs: {0}")]
     Disk(#[from] std::io::Error),
     #[error("its oldest segments are missing; run `kastle doctor` for the repair")]
     Incomplete,
-    #[error("the target's trash has a stray copy of it, as after a failed move; run `kastle doctor`")]
-    StrayCopy,
+    #[error("the log was damaged during the move; move it again after its repair")]
+    Damaged,
+    #[error("the copy is damaged; check the disk of the target")]
+    DamagedCopy,
     #[error("{} has other data and no log; move it out of the log directory", .0.display())]
     ForeignTarget(PathBuf),
 }
 
-impl MoveError {
-    /// Whether the current log or its disk may be damaged.
-    fn is_source_fault(&self) -> bool {
-        match self {
-            Self::Log(_) | Self::Append(AppendError::Log(_)) | Self::StrayCopy | Self::ForeignTarget(_) => {
-                false
-            }
-            Self::Lookup(error) => !error.is_exhausted() && !error.is_full(),
-            // The swap writes to both directories.
-            Self::Read(error) | Self::Disk(error) => !disk::is_temporary(error),
-            Self::Append(_) | Self::Incomplete => true,
-        }
-    }
+/// The progress of a move.
+enum MovePhase {
+    Copying,
+    /// The copy has caught up, and this segment of it is being read.
+    Verifying(Box<Verifier>),
+    /// The copy catches up again, and replaces the log.
+    Swapping,
 }
 
 /// The future log of a move.
@@ -85,12 +87,20 @@ struct FutureLog {
     path: PathBuf,
     /// `None` before the first step and after the swap.
     log: Option<Log>,
+    phase: MovePhase,
 }
 
-/// Moves one replica, unless the move is canceled.
+/// Moves one replica, unless the move is canceled. The move of a damaged log stays pending.
 pub(super) async fn move_replica(plane: &Arc<PlaneState>, key: PartitionKey, to: usize) {
     let moved = match plane.partition(key) {
-        Some(partition) => run_move(plane, partition, to).await,
+        Some(partition) => match verify_source(plane, &partition).await {
+            Ok(()) => run_move(plane, partition, to).await,
+            Err(MoveError::Damaged) => return,
+            Err(error) => {
+                report_failure(&partition, &error);
+                None
+            }
+        },
         None => None,
     };
     plane.moves.finish(key, to, moved.map(|from| (from, to)));
@@ -103,11 +113,32 @@ pub(super) async fn move_replica(plane: &Arc<PlaneState>, key: PartitionKey, to:
     }
 }
 
+async fn verify_source(plane: &Arc<PlaneState>, partition: &Arc<Partition>) -> Result<(), MoveError> {
+    verify(plane, partition, WHOLE_LOG).await?;
+    let mut state = partition.peek();
+    plane.observe_damage(partition, &mut state);
+    state.log.as_ref().map_or(Ok(()), check_source)
+}
+
+/// Rejects a log that lacks records, because its copy would pass for complete.
+fn check_source(log: &Log) -> Result<(), MoveError> {
+    if log.is_damaged() {
+        return Err(MoveError::Damaged);
+    }
+    if log.lacks_oldest_segments() { Err(MoveError::Incomplete) } else { Ok(()) }
+}
+
+fn report_failure(partition: &Partition, error: &MoveError) {
+    tracing::error!(partition = %partition.name, %error, "cannot move a replica; it stays in its current log directory");
+    partition.peek().faults.copy_error = Some(error.to_string());
+}
+
 /// Runs the move, and returns the source directory if it completed.
 async fn run_move(plane: &Arc<PlaneState>, partition: Arc<Partition>, to: usize) -> Option<usize> {
     let (key, name) = (partition.key, partition.name.clone());
     let path = plane.trash.dirs[to].unused_path(&name, FUTURE_SUFFIX);
-    let mut copy = FutureLog { plane: plane.clone(), partition, to, path, log: None };
+    let mut copy =
+        FutureLog { plane: plane.clone(), partition, to, path, log: None, phase: MovePhase::Copying };
     loop {
         if !plane.moves.is_pending(key, to) {
             plane.options.blocking.run(move || copy.discard(false)).await;
@@ -121,9 +152,14 @@ async fn run_move(plane: &Arc<PlaneState>, partition: Arc<Partition>, to: usize)
             let step = copy.step();
             (copy, step)
         };
-        let step;
+        let mut step;
         (copy, step) = plane.options.blocking.run(work).await;
+        let source = copy.partition.clone();
+        if matches!(step, Ok(MoveStep::Verified)) {
+            step = verify_source(plane, &source).await.map(|()| MoveStep::Verified);
+        }
         match step {
+            Ok(MoveStep::Verified) => {}
             Ok(MoveStep::Copied(bytes)) => throttle(plane, key, to, bytes).await,
             Ok(MoveStep::Busy) => tokio::time::sleep(SWAP_BACKOFF).await,
             Ok(MoveStep::Moved { from }) => {
@@ -136,9 +172,11 @@ async fn run_move(plane: &Arc<PlaneState>, partition: Arc<Partition>, to: usize)
                 return None;
             }
             Err(error) => {
-                tracing::error!(partition = %name, path = %copy.path.display(), %error, "cannot move a replica; it stays in its current log directory");
-                copy.partition.peek().fail_incoming(error.to_string());
-                let is_source_fault = error.is_source_fault();
+                report_failure(&source, &error);
+                let is_source_fault = match verify_source(plane, &source).await {
+                    Err(MoveError::Log(error)) => !error.is_exhausted() && !error.is_full(),
+                    result => result.is_err(),
+                };
                 plane.options.blocking.run(move || copy.discard(is_source_fault)).await;
                 return None;
             }
@@ -173,6 +211,39 @@ fn inherit_state(new: &mut Log, replaced: &Log) {
 
 impl FutureLog {
     fn step(&mut self) -> Result<MoveStep, MoveError> {
+        match std::mem::replace(&mut self.phase, MovePhase::Copying) {
+            MovePhase::Verifying(verifier) => self.verify_piece(verifier),
+            phase => {
+                self.phase = phase;
+                self.copy_piece()
+            }
+        }
+    }
+
+    fn verify_piece(&mut self, mut verifier: Box<Verifier>) -> Result<MoveStep, MoveError> {
+        verifier.step(PIECE_BYTES)?;
+        if !verifier.is_done() {
+            self.phase = MovePhase::Verifying(verifier);
+            return Ok(MoveStep::Copied(0));
+        }
+        let (end, copy) = (verifier.offsets().end, self.log.as_mut().expect("the verifier has a log"));
+        if copy.finish_verify(*verifier)? == VerifyOutcome::Intact {
+            Ok(self.verify_from(end))
+        } else {
+            Err(MoveError::DamagedCopy)
+        }
+    }
+
+    /// Begins the verification of the copy's segment at `offset`, if there is one.
+    fn verify_from(&mut self, offset: Offset) -> MoveStep {
+        let options = VerifyOptions { bypasses_cache: true, ..VerifyOptions::default() };
+        let verifier = self.log.as_ref().and_then(|copy| copy.begin_verify(offset, options));
+        let step = if verifier.is_some() { MoveStep::Copied(0) } else { MoveStep::Verified };
+        self.phase = verifier.map_or(MovePhase::Swapping, |it| MovePhase::Verifying(Box::new(it)));
+        step
+    }
+
+    fn copy_piece(&mut self) -> Result<MoveStep, MoveError> {
         let wall = self.plane.options.clock.agreed().stamp;
         let mut copy = match self.log.take() {
             Some(log) => log,
@@ -196,10 +267,7 @@ impl FutureLog {
                 self.log = Some(copy);
                 return Ok(MoveStep::Removed);
             };
-            // The copy would pass for complete, and the followers would delete those records too.
-            if log.lacks_oldest_segments() {
-                return Err(MoveError::Incomplete);
-            }
+            check_source(log)?;
             // A restore from the trash lowers the log start offset.
             if copy.start_offset() > log.start_offset() {
                 drop(state);
@@ -210,9 +278,7 @@ impl FutureLog {
             let (start, truncate_at) = (log.start_offset(), divergence(log, &mut copy));
             let slice = match truncate_at {
                 Some(_) => None,
-                None => log
-                    .read(copy.end_offset().max(start), PIECE_BYTES, log.end_offset(), true)
-                    .map_err(MoveError::Lookup)?,
+                None => log.read(copy.end_offset().max(start), PIECE_BYTES, log.end_offset(), true)?,
             };
             (start, truncate_at, slice)
         };
@@ -238,22 +304,20 @@ impl FutureLog {
             self.log = Some(copy);
             return Ok(MoveStep::Copied(bytes.len()));
         }
-        self.swap(copy)
+        if matches!(self.phase, MovePhase::Swapping) {
+            return self.swap(copy);
+        }
+        self.log = Some(copy);
+        Ok(self.verify_from(Offset::ZERO))
     }
 
     /// Rejects a move if other data has the partition's name in the target, because the swap would fail.
-    ///
-    /// Also rejects a move of the balancer if the target has a stray copy. The balancer retries without limit, and each
-    /// attempt on a damaged log would leave another copy that never expires.
     fn check_target(&self) -> Result<(), MoveError> {
         let target = self.path.with_file_name(self.partition.name.to_string());
         if log::dirs::log_dir::is_foreign(self.plane.dirs.disk.as_ref(), &target) {
             return Err(MoveError::ForeignTarget(target));
         }
-        let entries =
-            self.plane.trash.dirs[self.to].entries_of(&self.partition.name, Some(self.partition.key.0));
-        let has_stray = entries.iter().any(|it| it.reason.cause == TrashCause::Stray);
-        if has_stray && self.partition.peek().incoming.is_some() { Err(MoveError::StrayCopy) } else { Ok(()) }
+        Ok(())
     }
 
     /// Replaces the current log with the copy, if the copy is still caught up.

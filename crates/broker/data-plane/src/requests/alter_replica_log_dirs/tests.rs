@@ -314,7 +314,7 @@ fn a_future_log_is_retained_if_its_original_becomes_unreadable() {
 }
 
 #[test]
-fn the_balancers_retries_of_a_failed_move_add_no_stray_copies() {
+fn the_move_of_a_damaged_log_waits_and_says_why() {
     run(async {
         let disk = disk();
         let harness = start_throttled_move(&disk).await;
@@ -323,24 +323,26 @@ fn the_balancers_retries_of_a_failed_move_add_no_stray_copies() {
         tokio::time::sleep(Duration::from_secs(200)).await;
         await_moves(&harness).await;
         let partition = only_partition(&harness);
-        partition.write().incoming = Some(Box::default());
         harness.data.plane.moves.request(partition.key, partition.name.clone(), 1);
-        await_moves(&harness).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(trash_causes(&harness, 1), ["stray"]);
-        let error = partition.peek().incoming.as_ref().and_then(|it| it.error.clone());
-        assert!(error.is_some_and(|it| it.contains("stray copy")));
+        assert!(partition.peek().log.as_ref().is_some_and(log::Log::is_damaged));
+        assert!(
+            harness.data.replica_faults().iter().any(|it| it.kind == crate::faults::FaultKind::MoveWaiting)
+        );
     });
 }
 
 #[test]
-fn a_moved_log_is_retained_if_its_copy_has_lost_records() {
+fn a_log_stays_in_place_if_its_copy_has_lost_records() {
     run(async {
         let disk = disk();
         let harness = start_throttled_move(&disk).await;
         empty_first_segment(&disk, &Path::new("/b").join(&names(&disk, "/b")[0]));
         tokio::time::sleep(Duration::from_secs(200)).await;
         await_moves(&harness).await;
-        assert_eq!(trash_causes(&harness, 0), ["stray"]);
+        assert_eq!(describe_log_dirs(&harness).await, ["/a t-0"]);
+        assert_eq!(read(&harness).len(), 100);
     });
 }
 

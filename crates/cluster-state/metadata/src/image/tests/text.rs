@@ -114,6 +114,7 @@ fn partition(args: &LineArgs<'_>) -> PartitionRecord {
         restore: None,
         balancer_move: None,
         damaged_replicas: Vec::new(),
+        verified_replicas: Vec::new(),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests of repairs during another fault, and of the reasons that the status gives.
 
+use private_rpc::diagnosis::AddressError;
 use record_schemas::metadata::{BrokerEndpoint, RegisterBrokerRecord};
 
 use super::*;
@@ -123,4 +124,27 @@ fn the_status_names_the_rule_that_keeps_a_load_uneven() {
     assert_eq!(fixture.run(10), [""; 0]);
     fixture.assert_problem("the average is 4; the partitions have fewer replicas than min.insync.replicas");
     assert_eq!(fixture.balancer.status(&fixture.cluster.view(), &fixture.presence, false).state, "blocked");
+}
+
+#[test]
+fn a_broker_gets_no_leadership_if_only_its_own_address_fails() {
+    for (first_failing, gets_leadership) in [(3, false), (1, true)] {
+        let partitions = [0, 1, 2, 3, 4, 5].map(|index| format!("\nt-{index} replicas=1,3,2 leader=1"));
+        let mut fixture = Fixture::new(&format!("broker 1\nbroker 2\nbroker 3{}", partitions.concat()));
+        fixture.edit = Box::new(move |node, report| {
+            let error = AddressError { listener: "OUT".to_owned(), error: "is unreachable".to_owned() };
+            report.address_errors.extend((node >= first_failing).then_some(error));
+            None
+        });
+        let moves = fixture.run(10);
+        assert!(!moves.is_empty());
+        assert_eq!(moves.iter().any(|it| it.contains(" 1>3")), gets_leadership, "{moves:?}");
+    }
+}
+
+#[test]
+fn a_leader_that_is_marked_as_damaged_is_not_copied() {
+    let mut fixture = Fixture::new(&format!("{LOST} damaged=1"));
+    assert_eq!(fixture.run(25), [""; 0]);
+    fixture.assert_problem("no leader with an intact log");
 }

@@ -5,16 +5,14 @@ use std::sync::OnceLock;
 use auth::{Operation, RequestContext, Resource};
 use config::Layers;
 use metadata::{ConfigResource, Endpoint, Image};
-use model::{ErrorCode, NodeId};
+use model::NodeId;
 use private_rpc::diagnosis::{
-    AdvertisedEndpoint, ConsoleFacts, DegradedBroker, DirectorySpace, ListenerCertificate, LoadReport,
-    NodeFacts, QuorumFacts, RestartCheck, SettingDifference,
+    AdvertisedEndpoint, ConsoleFacts, DegradedBroker, DirectorySpace, ListenerCertificate, NodeFacts,
+    QuorumFacts, RestartCheck, SettingDifference,
 };
-use private_rpc::operations::{
-    CheckRestart, DescribeNode, Done, Identify, OperationError, OperationResult, ReportLoad,
-};
+use private_rpc::operations::{CheckRestart, DescribeNode, Done, Identify, OperationResult};
 
-use super::{BrokerCall, BrokerHandler, NodeCall, NodeHandler, mirrors, registry};
+use super::{NodeCall, NodeHandler, mirrors, registry};
 use crate::context::NodeContext;
 use crate::restart_risk;
 
@@ -55,17 +53,6 @@ impl NodeHandler for CheckRestart {
         let is_visible = |name: &str| call.ctx.authorize_silently(Operation::Describe, Resource::topic(name));
         let risk = Box::pin(restart_risk::check(&call.context, is_visible)).await;
         Ok(RestartCheck { risk: risk.unwrap_or_default() })
-    }
-}
-
-impl BrokerHandler for ReportLoad {
-    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<LoadReport> {
-        let data = call.broker.data.clone();
-        if let Some(reason) = data.degraded_reason().filter(|_| data.has_hung_dir()) {
-            return Err(OperationError::Failed(ErrorCode::KafkaStorageError, reason));
-        }
-        let report = call.context.blocking.run(move || data.load_report()).await;
-        report.map_err(|error| OperationError::Failed(ErrorCode::KafkaStorageError, error))
     }
 }
 

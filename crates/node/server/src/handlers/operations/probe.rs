@@ -40,7 +40,10 @@ impl NodeHandler for ProbeAddress {
     }
 }
 
-async fn connect(context: &NodeContext, endpoint: &AdvertisedEndpoint) -> Result<ProbeResult, String> {
+pub(super) async fn connect(
+    context: &NodeContext,
+    endpoint: &AdvertisedEndpoint,
+) -> Result<ProbeResult, String> {
     let sources = &context.diagnosis;
     let (network, request) = match (endpoint.is_internal, endpoint.is_controller) {
         (true, true) => (&sources.to_controllers, Outgoing::new(DescribeNode {})),

@@ -127,6 +127,7 @@ fn fault(image: &Image, fault: data_plane::ReplicaFault) -> ReplicaFault {
             FaultKind::DeletionHeld => fault_kind::DELETION_HELD,
             FaultKind::RemovalWaiting => fault_kind::REMOVAL_WAITING,
             FaultKind::CompactionPostponed => fault_kind::COMPACTION_POSTPONED,
+            FaultKind::MoveWaiting => fault_kind::MOVE_WAITING,
             FaultKind::UnagreedRemoval => fault_kind::UNAGREED_REMOVAL,
             FaultKind::TrashEvicted => fault_kind::TRASH_EVICTED,
             FaultKind::ReportedTrashEvicted => fault_kind::REPORTED_TRASH_EVICTED,
