@@ -11,6 +11,7 @@ use log::integrity::Damage;
 use model::{Offset, Timestamp, TopicPartition};
 use private_rpc::diagnosis::DamageFinding;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// The number of findings that a broker retains. Its log names the earlier partitions.
 const FINDINGS_MAX: usize = 200;
@@ -20,6 +21,8 @@ const FINDINGS_MAX: usize = 200;
 pub struct IntegrityState {
     /// The ranges to verify. The first one stays until its result is recorded.
     pub suspects: watch::Sender<VecDeque<(PartitionKey, Range<Offset>)>>,
+    /// The verifications for moves that have not started, each with the token that cancels it.
+    pub moves: watch::Sender<BTreeMap<PartitionKey, CancellationToken>>,
     reported: Mutex<BTreeMap<PartitionKey, Vec<Damage>>>,
     stats: Mutex<IntegrityInspection>,
     findings: Mutex<VecDeque<(PartitionKey, Instant, DamageFinding)>>,
