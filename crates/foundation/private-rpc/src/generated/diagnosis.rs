@@ -41,6 +41,12 @@ pub struct NodeFacts {
     pub degraded_brokers: Vec<DegradedBroker>,
     /// In every version, tag 8.
     pub controller_settings: Vec<String>,
+    /// In every version, tag 9.
+    pub metadata_damage: Vec<String>,
+    /// In every version, tag 10.
+    pub damaged_metadata_copies: Vec<String>,
+    /// In every version, tag 23.
+    pub damaged_partitions: Vec<DamagedPartition>,
 }
 
 impl Wire for NodeFacts {
@@ -85,6 +91,15 @@ impl Wire for NodeFacts {
         if !self.controller_settings.is_empty() {
             tags.put(8, &self.controller_settings, form)?;
         }
+        if !self.metadata_damage.is_empty() {
+            tags.put(9, &self.metadata_damage, form)?;
+        }
+        if !self.damaged_metadata_copies.is_empty() {
+            tags.put(10, &self.damaged_metadata_copies, form)?;
+        }
+        if !self.damaged_partitions.is_empty() {
+            tags.put(23, &self.damaged_partitions, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -109,6 +124,9 @@ impl Wire for NodeFacts {
             differing_settings: Vec::new(),
             degraded_brokers: Vec::new(),
             controller_settings: Vec::new(),
+            metadata_damage: Vec::new(),
+            damaged_metadata_copies: Vec::new(),
+            damaged_partitions: Vec::new(),
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -121,10 +139,45 @@ impl Wire for NodeFacts {
                 6 => record.differing_settings = Wire::get(form, reader)?,
                 7 => record.degraded_brokers = Wire::get(form, reader)?,
                 8 => record.controller_settings = Wire::get(form, reader)?,
+                9 => record.metadata_damage = Wire::get(form, reader)?,
+                10 => record.damaged_metadata_copies = Wire::get(form, reader)?,
+                23 => record.damaged_partitions = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
         })?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DamagedPartition {
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub brokers: Vec<i32>,
+}
+
+impl Wire for DamagedPartition {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <Vec<i32> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.topic.put(form, out)?;
+        self.partition.put(form, out)?;
+        self.brokers.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            topic: Wire::get(form, reader)?,
+            partition: Wire::get(form, reader)?,
+            brokers: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
         Ok(record)
     }
 }
@@ -290,6 +343,8 @@ pub struct RecordFacts {
     pub trash: Vec<TrashEntry>,
     /// In every version, tag 1, default null.
     pub log_starts: Option<LogStartFacts>,
+    /// In every version, tag 14, default null.
+    pub integrity: Option<IntegrityFacts>,
 }
 
 impl Wire for RecordFacts {
@@ -306,6 +361,9 @@ impl Wire for RecordFacts {
         if self.log_starts.is_some() {
             tags.put(1, &self.log_starts, form)?;
         }
+        if self.integrity.is_some() {
+            tags.put(14, &self.integrity, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -316,11 +374,13 @@ impl Wire for RecordFacts {
             transactions: Wire::get(form, reader)?,
             trash: Vec::new(),
             log_starts: None,
+            integrity: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 0 => record.trash = Wire::get(form, reader)?,
                 1 => record.log_starts = Wire::get(form, reader)?,
+                14 => record.integrity = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -331,6 +391,106 @@ impl Wire for RecordFacts {
 
 impl NullableStruct for RecordFacts {
     const IS_TAGGED: bool = true;
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IntegrityFacts {
+    /// In every version.
+    pub damaged_replicas: i64,
+    /// In every version.
+    pub repairs: i64,
+    /// In every version.
+    pub has_scrubbed: bool,
+    /// In every version.
+    pub scrub_age_ms: i64,
+    /// In every version.
+    pub scrub_remaining_replicas: i64,
+    /// In every version.
+    pub findings: Vec<DamageFinding>,
+}
+
+impl Wire for IntegrityFacts {
+    const SIZE_MIN: usize = <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <Vec<DamageFinding> as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.damaged_replicas.put(form, out)?;
+        self.repairs.put(form, out)?;
+        self.has_scrubbed.put(form, out)?;
+        self.scrub_age_ms.put(form, out)?;
+        self.scrub_remaining_replicas.put(form, out)?;
+        self.findings.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            damaged_replicas: Wire::get(form, reader)?,
+            repairs: Wire::get(form, reader)?,
+            has_scrubbed: Wire::get(form, reader)?,
+            scrub_age_ms: Wire::get(form, reader)?,
+            scrub_remaining_replicas: Wire::get(form, reader)?,
+            findings: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl NullableStruct for IntegrityFacts {
+    const IS_TAGGED: bool = true;
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DamageFinding {
+    /// In every version.
+    pub number: i64,
+    /// In every version.
+    pub topic: String,
+    /// In every version.
+    pub partition: i32,
+    /// In every version.
+    pub start: i64,
+    /// In every version.
+    pub end: i64,
+    /// In every version.
+    pub cause: String,
+    /// In every version.
+    pub age_ms: i64,
+    /// In every version.
+    pub is_resolved: bool,
+}
+
+impl Wire for DamageFinding {
+    const SIZE_MIN: usize = <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN + <bool as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.number.put(form, out)?;
+        self.topic.put(form, out)?;
+        self.partition.put(form, out)?;
+        self.start.put(form, out)?;
+        self.end.put(form, out)?;
+        self.cause.put(form, out)?;
+        self.age_ms.put(form, out)?;
+        self.is_resolved.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            number: Wire::get(form, reader)?,
+            topic: Wire::get(form, reader)?,
+            partition: Wire::get(form, reader)?,
+            start: Wire::get(form, reader)?,
+            end: Wire::get(form, reader)?,
+            cause: Wire::get(form, reader)?,
+            age_ms: Wire::get(form, reader)?,
+            is_resolved: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
 }
 
 /// A nested struct.
@@ -3013,6 +3173,8 @@ pub struct LoadReport {
     pub directories: Vec<DirectoryLoad>,
     /// In every version.
     pub replicas: Vec<ReplicaLoad>,
+    /// In every version, tag 0.
+    pub address_errors: Vec<AddressError>,
 }
 
 impl Wire for LoadReport {
@@ -3023,15 +3185,54 @@ impl Wire for LoadReport {
         self.settings.put(form, out)?;
         self.directories.put(form, out)?;
         self.replicas.put(form, out)?;
+        let mut tags = Tags::default();
+        if !self.address_errors.is_empty() {
+            tags.put(0, &self.address_errors, form)?;
+        }
+        tags.finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut record = Self {
+            is_migrating: Wire::get(form, reader)?,
+            settings: Wire::get(form, reader)?,
+            directories: Wire::get(form, reader)?,
+            replicas: Wire::get(form, reader)?,
+            address_errors: Vec::new(),
+        };
+        reader.tags(form, |tag, reader| {
+            match tag {
+                0 => record.address_errors = Wire::get(form, reader)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
+        Ok(record)
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AddressError {
+    /// In every version.
+    pub listener: String,
+    /// In every version.
+    pub error: String,
+}
+
+impl Wire for AddressError {
+    const SIZE_MIN: usize = <String as Wire>::SIZE_MIN + <String as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.listener.put(form, out)?;
+        self.error.put(form, out)?;
         Tags::default().finish(form, out)
     }
 
     fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let record = Self {
-            is_migrating: Wire::get(form, reader)?,
-            settings: Wire::get(form, reader)?,
-            directories: Wire::get(form, reader)?,
-            replicas: Wire::get(form, reader)?,
+            listener: Wire::get(form, reader)?,
+            error: Wire::get(form, reader)?,
         };
         reader.tags(form, |_, _| Ok(false))?;
         Ok(record)

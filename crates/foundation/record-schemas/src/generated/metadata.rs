@@ -508,6 +508,16 @@ pub struct PartitionRecord {
     pub balancer_move: Option<BalancerMove>,
     /// In every version, tag 9025.
     pub restart_epoch: i32,
+    /// In every version, tag 9040.
+    pub damaged_replicas: Vec<i32>,
+    /// In every version, tag 9041.
+    pub unconfirmed_replicas: Vec<i32>,
+    /// In every version, tag 9042, default null.
+    pub restarted_log: Option<RestartedLog>,
+    /// In every version, tag 9043.
+    pub unconfirmed_logs: Vec<UnconfirmedLog>,
+    /// In every version, tag 9052.
+    pub verified_replicas: Vec<i32>,
 }
 
 impl Default for PartitionRecord {
@@ -531,6 +541,11 @@ impl Default for PartitionRecord {
             restore: None,
             balancer_move: None,
             restart_epoch: 0,
+            damaged_replicas: Vec::new(),
+            unconfirmed_replicas: Vec::new(),
+            restarted_log: None,
+            unconfirmed_logs: Vec::new(),
+            verified_replicas: Vec::new(),
         }
     }
 }
@@ -592,6 +607,21 @@ impl Wire for PartitionRecord {
         if self.restart_epoch != 0 {
             tags.put(9025, &self.restart_epoch, form)?;
         }
+        if !self.damaged_replicas.is_empty() {
+            tags.put(9040, &self.damaged_replicas, form)?;
+        }
+        if !self.unconfirmed_replicas.is_empty() {
+            tags.put(9041, &self.unconfirmed_replicas, form)?;
+        }
+        if self.restarted_log.is_some() {
+            tags.put(9042, &self.restarted_log, form)?;
+        }
+        if !self.unconfirmed_logs.is_empty() {
+            tags.put(9043, &self.unconfirmed_logs, form)?;
+        }
+        if !self.verified_replicas.is_empty() {
+            tags.put(9052, &self.verified_replicas, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -615,6 +645,11 @@ impl Wire for PartitionRecord {
             restore: None,
             balancer_move: None,
             restart_epoch: 0,
+            damaged_replicas: Vec::new(),
+            unconfirmed_replicas: Vec::new(),
+            restarted_log: None,
+            unconfirmed_logs: Vec::new(),
+            verified_replicas: Vec::new(),
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -626,6 +661,11 @@ impl Wire for PartitionRecord {
                 9005 => record.restore = Wire::get(form, reader)?,
                 9006 => record.balancer_move = Wire::get(form, reader)?,
                 9025 => record.restart_epoch = Wire::get(form, reader)?,
+                9040 => record.damaged_replicas = Wire::get(form, reader)?,
+                9041 => record.unconfirmed_replicas = Wire::get(form, reader)?,
+                9042 => record.restarted_log = Wire::get(form, reader)?,
+                9043 => record.unconfirmed_logs = Wire::get(form, reader)?,
+                9052 => record.verified_replicas = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -657,6 +697,105 @@ impl Arbitrary for PartitionRecord {
             restore: Arbitrary::arbitrary(form, random),
             balancer_move: Arbitrary::arbitrary(form, random),
             restart_epoch: Arbitrary::arbitrary(form, random),
+            damaged_replicas: Arbitrary::arbitrary(form, random),
+            unconfirmed_replicas: Arbitrary::arbitrary(form, random),
+            restarted_log: Arbitrary::arbitrary(form, random),
+            unconfirmed_logs: Arbitrary::arbitrary(form, random),
+            verified_replicas: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct UnconfirmedLog {
+    /// In every version.
+    pub broker_id: i32,
+    /// In every version.
+    pub incarnation_id: Uuid,
+    /// In every version.
+    pub leader_epoch: i32,
+    /// In every version.
+    pub end_offset: i64,
+}
+
+impl Wire for UnconfirmedLog {
+    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <Uuid as Wire>::SIZE_MIN + <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.broker_id.put(form, out)?;
+        self.incarnation_id.put(form, out)?;
+        self.leader_epoch.put(form, out)?;
+        self.end_offset.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            broker_id: Wire::get(form, reader)?,
+            incarnation_id: Wire::get(form, reader)?,
+            leader_epoch: Wire::get(form, reader)?,
+            end_offset: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+#[cfg(test)]
+impl Arbitrary for UnconfirmedLog {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            broker_id: Arbitrary::arbitrary(form, random),
+            incarnation_id: Arbitrary::arbitrary(form, random),
+            leader_epoch: Arbitrary::arbitrary(form, random),
+            end_offset: Arbitrary::arbitrary(form, random),
+        }
+    }
+}
+
+/// A nested struct.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(serde::Serialize)]
+pub struct RestartedLog {
+    /// In every version.
+    pub leader_epoch: i32,
+    /// In every version.
+    pub end_offset: i64,
+}
+
+impl Wire for RestartedLog {
+    const SIZE_MIN: usize = <i32 as Wire>::SIZE_MIN + <i64 as Wire>::SIZE_MIN;
+
+    fn put(&self, form: Form, out: &mut Vec<u8>) -> Result<(), EncodeError> {
+        self.leader_epoch.put(form, out)?;
+        self.end_offset.put(form, out)?;
+        Tags::default().finish(form, out)
+    }
+
+    fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let record = Self {
+            leader_epoch: Wire::get(form, reader)?,
+            end_offset: Wire::get(form, reader)?,
+        };
+        reader.tags(form, |_, _| Ok(false))?;
+        Ok(record)
+    }
+}
+
+impl NullableStruct for RestartedLog {
+    const IS_TAGGED: bool = true;
+}
+
+#[cfg(test)]
+impl Arbitrary for RestartedLog {
+    #[allow(unused_variables)]
+    fn arbitrary(form: Form, random: &mut Random) -> Self {
+        Self {
+            leader_epoch: Arbitrary::arbitrary(form, random),
+            end_offset: Arbitrary::arbitrary(form, random),
         }
     }
 }
@@ -1069,6 +1208,16 @@ pub struct PartitionChangeRecord {
     pub restore: Option<PartitionRestore>,
     /// In every version, tag 9006, default null.
     pub balancer_move: Option<BalancerMove>,
+    /// In every version, tag 9040, default null.
+    pub damaged_replicas: Option<Vec<i32>>,
+    /// In every version, tag 9041, default null.
+    pub unconfirmed_replicas: Option<Vec<i32>>,
+    /// In every version, tag 9042, default null.
+    pub restarted_log: Option<RestartedLog>,
+    /// In every version, tag 9043.
+    pub unconfirmed_logs: Vec<UnconfirmedLog>,
+    /// In every version, tag 9052, default null.
+    pub verified_replicas: Option<Vec<i32>>,
 }
 
 impl Default for PartitionChangeRecord {
@@ -1091,6 +1240,11 @@ impl Default for PartitionChangeRecord {
             recovered_logs: None,
             restore: None,
             balancer_move: None,
+            damaged_replicas: None,
+            unconfirmed_replicas: None,
+            restarted_log: None,
+            unconfirmed_logs: Vec::new(),
+            verified_replicas: None,
         }
     }
 }
@@ -1165,6 +1319,21 @@ impl Wire for PartitionChangeRecord {
         if self.balancer_move.is_some() {
             tags.put(9006, &self.balancer_move, form)?;
         }
+        if self.damaged_replicas.is_some() {
+            tags.put(9040, &self.damaged_replicas, form)?;
+        }
+        if self.unconfirmed_replicas.is_some() {
+            tags.put(9041, &self.unconfirmed_replicas, form)?;
+        }
+        if self.restarted_log.is_some() {
+            tags.put(9042, &self.restarted_log, form)?;
+        }
+        if !self.unconfirmed_logs.is_empty() {
+            tags.put(9043, &self.unconfirmed_logs, form)?;
+        }
+        if self.verified_replicas.is_some() {
+            tags.put(9052, &self.verified_replicas, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -1187,6 +1356,11 @@ impl Wire for PartitionChangeRecord {
             recovered_logs: None,
             restore: None,
             balancer_move: None,
+            damaged_replicas: None,
+            unconfirmed_replicas: None,
+            restarted_log: None,
+            unconfirmed_logs: Vec::new(),
+            verified_replicas: None,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -1205,6 +1379,11 @@ impl Wire for PartitionChangeRecord {
                 9003 => record.recovered_logs = Wire::get(form, reader)?,
                 9005 => record.restore = Wire::get(form, reader)?,
                 9006 => record.balancer_move = Wire::get(form, reader)?,
+                9040 => record.damaged_replicas = Wire::get(form, reader)?,
+                9041 => record.unconfirmed_replicas = Wire::get(form, reader)?,
+                9042 => record.restarted_log = Wire::get(form, reader)?,
+                9043 => record.unconfirmed_logs = Wire::get(form, reader)?,
+                9052 => record.verified_replicas = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)
@@ -1235,6 +1414,11 @@ impl Arbitrary for PartitionChangeRecord {
             recovered_logs: Arbitrary::arbitrary(form, random),
             restore: Arbitrary::arbitrary(form, random),
             balancer_move: Arbitrary::arbitrary(form, random),
+            damaged_replicas: Arbitrary::arbitrary(form, random),
+            unconfirmed_replicas: Arbitrary::arbitrary(form, random),
+            restarted_log: Arbitrary::arbitrary(form, random),
+            unconfirmed_logs: Arbitrary::arbitrary(form, random),
+            verified_replicas: Arbitrary::arbitrary(form, random),
         }
     }
 }
