@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   segments   runs the log's verifier over a range; all the others use it
+//!   gaps       queries other replicas about a gap that no manifest explains
 //!   monitor    verifies the ranges at which a read failed, and follows changes of damage
 //!   moves      verifies the logs that a move copies or relies on
 //!   scrub      verifies all logs slowly
@@ -10,6 +11,7 @@
 //! ```
 
 mod compare;
+mod gaps;
 pub mod monitor;
 pub mod moves;
 pub mod requested;

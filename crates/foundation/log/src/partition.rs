@@ -19,6 +19,7 @@ mod arrivals;
 mod closed;
 mod compact;
 mod compacted_end;
+mod header_check;
 mod inherited;
 mod leader_epochs;
 mod listing;

@@ -75,6 +75,17 @@ pub struct LogSegment {
     pub summary: Option<SegmentSummary>,
     /// The damaged ranges, in order. `size` includes their bytes, even if the file lacks them.
     pub damage: Vec<Damage>,
+    /// Set once a read has found an unexpected base offset or leader epoch.
+    pub header_mismatch: Option<HeaderMismatch>,
+}
+
+/// The state of an unexpected batch header.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum HeaderMismatch {
+    /// Checked reads fail until the segment is verified.
+    Unverified,
+    /// A verification has found no new damage since.
+    Harmless,
 }
 
 /// Distinguishes a segment from one that replaces it.
@@ -136,6 +147,7 @@ impl LogSegment {
             is_txn_index_verified: size == 0,
             summary: (size == 0).then(|| SegmentSummary::new(base)),
             damage: Vec::new(),
+            header_mismatch: None,
         }
     }
 
@@ -167,6 +179,7 @@ impl LogSegment {
         if !self.damage.is_empty() {
             self.close_file();
         }
+        self.header_mismatch = None;
         (self.damage, self.recent_writes, self.verified_range) = (damage, RecentWrites::default(), 0..0);
     }
 
@@ -239,11 +252,11 @@ impl LogSegment {
             return false;
         }
         let entry = self.floor_by_offset(offset);
-        if entry == self.last_offset_entry() {
-            // The batches after the last entry were read when the index was loaded, or written since.
-            return true;
-        }
         let position = entry.map_or(0, |entry| entry.position);
+        if entry == self.last_offset_entry() {
+            // Loading the index brings older batches here into the page cache, but checks no CRC. A cold read does.
+            return position >= self.initial_size || self.recent_writes.position_of(offset).is_some();
+        }
         let is_cached = |position: u32| {
             let is_recent = position >= self.initial_size && self.size - position <= RECENT_BYTES;
             is_recent || self.file(disk, dir).is_ok_and(|file| file.is_cached(u64::from(position), 1))

@@ -132,6 +132,16 @@ impl Verifier {
             || self.reader.as_ref().is_some_and(|it| it.len < self.view.size)
     }
 
+    /// Returns the offsets that are damaged only because of [`VerifyOptions::forbids_gaps`].
+    pub fn gap(&self) -> Option<Range<Offset>> {
+        self.damage.last().filter(|it| it.span.is_empty()).map(|it| it.offsets.clone())
+    }
+
+    /// Attributes the [gap](Self::gap) to compaction.
+    pub fn allow_gap(&mut self) {
+        self.damage.retain(|it| !it.span.is_empty());
+    }
+
     /// Verifies about `bytes_max` bytes, and returns their number. An error is no sign of damage.
     pub fn step(&mut self, bytes_max: usize) -> Result<u64, LogError> {
         if self.is_done {

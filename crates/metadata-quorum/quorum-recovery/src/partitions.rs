@@ -152,9 +152,7 @@ pub(crate) fn repair_partitions(
             .ok_or_else(|| RecoveryError::Overflow(format!("an epoch of {name}")))?;
     }
     let PartitionReport { ahead_of_metadata, lost_leader, offline, only_in_copies, .. } = &mut report;
-    for names in [ahead_of_metadata, lost_leader, offline, only_in_copies] {
-        names.sort();
-    }
+    [ahead_of_metadata, lost_leader, offline, only_in_copies].into_iter().for_each(|names| names.sort());
     Ok(report)
 }
 

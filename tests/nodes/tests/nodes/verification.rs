@@ -87,6 +87,44 @@ fn a_new_follower_makes_the_leader_verify_its_log() {
 }
 
 #[test]
+fn a_follower_that_catches_up_does_not_copy_a_flipped_epoch() {
+    run(async {
+        let (mut cluster, _) = start(&[2, 3, 4], "").await;
+        cluster.stop(4).await;
+        let client = cluster.client(2).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        assert_eq!(produce(&client, "t", -1, batch(&["b"], None)).await, Ok(3));
+        let path = Path::new(LOG).join("00000000000000000003.log");
+        cluster.disk(2).flip(&path, 15, 1).expect("it exists");
+        cluster.boot(4).await;
+        sleep(Duration::from_secs(60)).await;
+        let read = |node| read_file(cluster.disk(node), &path, 100).expect("it exists");
+        assert_eq!([read(2), read(4)], [read(3), read(3)]);
+    });
+}
+
+#[test]
+fn a_gap_without_a_manifest_is_no_damage_if_no_replica_has_its_records() {
+    run(async {
+        let (mut cluster, _) = start(&[2, 3], "").await;
+        let first = Path::new(LOG).join("00000000000000000000.log");
+        for node in [2, 3] {
+            cluster.stop(node).await;
+            cluster
+                .disk(node)
+                .open(&first, OpenMode::ReadWrite)
+                .and_then(|it| it.truncate(0))
+                .expect("no fault");
+            cluster.disk(node).remove_file(&Path::new(LOG).join(MANIFEST_FILE)).expect("it exists");
+            cluster.boot(node).await;
+            sleep(Duration::from_secs(30)).await;
+        }
+        let report = verify(&cluster).await;
+        assert!(report.damage.is_empty(), "{report:?}");
+    });
+}
+
+#[test]
 fn a_partition_directory_that_is_removed_under_load_is_repaired() {
     run(async {
         let (cluster, _) = start(&[2, 3], "").await;

@@ -95,11 +95,11 @@ impl VerificationTask {
                 return;
             }
             self.update(|it| {
-if it.error.is_none() {
-tracing::warn!(partition = %self.partition.name, error, "a move waits for a log; retrying");
-}
-it.error = Some(error);
-});
+                if it.error.is_none() {
+                    tracing::warn!(partition = %self.partition.name, error, "a move waits for a log; retrying");
+                }
+                it.error = Some(error);
+            });
             sleep(RETRY_BACKOFF).await;
         }
     }

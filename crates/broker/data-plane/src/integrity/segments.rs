@@ -8,6 +8,7 @@ use log::integrity::{Integrity, Verifier, VerifyOptions, VerifyOutcome};
 use log::{Log, LogError};
 use model::Offset;
 
+use crate::integrity::gaps;
 use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
 
@@ -94,7 +95,7 @@ impl RangeVerification {
         let Some(mut verifier) = self.verifier.take() else { return Ok(None) };
         let (plane, partition, blocking) =
             (self.plane.clone(), self.partition.clone(), self.plane.options.blocking.clone());
-        let (read, verifier) = blocking.run(move || (verifier.step(STEP_BYTES), verifier)).await;
+        let (read, mut verifier) = blocking.run(move || (verifier.step(STEP_BYTES), verifier)).await;
         let bytes = match read {
             // A move or a removal also renames the directory.
             Err(LogError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
@@ -104,6 +105,11 @@ impl RangeVerification {
             read => read?,
         };
         plane.integrity.stats().verified_bytes += bytes;
+        if let Some(gap) = verifier.gap()
+            && !Box::pin(gaps::is_damage(&plane, &partition, gap)).await
+        {
+            verifier.allow_gap();
+        }
         let end = verifier.offsets().end;
         if !verifier.is_done() {
             self.verifier = Some(verifier);

@@ -227,7 +227,7 @@ impl LogCleaner {
             match cleanable {
                 Ok(Some((cleanable, plan))) => {
                     backlog.add(&cleanable);
-                    let Some(plan) = plan else { continue };
+                    let Some(plan) = unless_paused(&self.plane, &partition, plan) else { continue };
                     let earlier = earlier_plans.get(&partition.key).filter(|it| it.from == plan.from);
                     let plan = earlier.copied().unwrap_or(plan);
                     let (is_confirmed, ratio) =
@@ -286,6 +286,26 @@ impl LogCleaner {
             None => self.paused.remove(&partition.key),
         };
     }
+}
+
+/// Returns the `plan` of a log that is due, unless it must wait for a repair.
+fn unless_paused(plane: &PlaneState, partition: &Partition, plan: Option<PassPlan>) -> Option<PassPlan> {
+    let mut state = partition.peek();
+    if plan.is_none() {
+        state.repair.record_compaction();
+    }
+    plan.filter(|_| !waits_for_repair(plane, partition.key, &mut state))
+}
+
+/// Pauses a due compaction while another replica is damaged, since its repair may need this log as it is. Returns whether
+/// compaction is paused.
+fn waits_for_repair(plane: &PlaneState, key: PartitionKey, state: &mut PartitionState) -> bool {
+    let (published, now) = (plane.options.published.get(), plane.options.clock.now());
+    let registration = published.image.partition(key.0, key.1);
+    if registration.is_some_and(|it| it.damaged_replicas().iter().any(|node| *node != plane.options.node)) {
+        state.repair.pause_compaction(now);
+    }
+    state.repair.is_compaction_paused(now)
 }
 
 fn has_current_metadata(plane: &PlaneState, partition: &Partition) -> bool {

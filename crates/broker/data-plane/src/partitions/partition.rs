@@ -606,7 +606,7 @@ impl PartitionState {
         }
         let (log, high_watermark) = self.log_for_consumer(params.current_epoch, allows_follower)?;
         let upper = if is_planted!(ReadAboveWatermark) { log.end_offset() } else { high_watermark };
-        read(log, params, high_watermark, upper)
+        read(log, params, high_watermark, upper, false)
     }
 
     /// Reads for a follower, up to the log end offset. The follower's position is updated only if its log has
@@ -671,11 +671,12 @@ impl PartitionState {
             );
         }
         let (high_watermark, end) = (leader.high_watermark(), log.end_offset());
+        let is_catching_up = leader.isr().all(|node| node != from);
         let upper = limit.map_or(end, |limit| limit.clamp(params.offset, end));
         *actions = PartitionActions::from_effects(effects);
         actions.wake |= has_start_changed;
         let log_start = log.recorded_start_offset();
-        Ok(LogReadResult { log_start, ..read(log, params, high_watermark, upper)? })
+        Ok(LogReadResult { log_start, ..read(log, params, high_watermark, upper, is_catching_up)? })
     }
 
     /// Starts a sync of the records below `end`, unless they are synced or a sync is in progress.
@@ -756,6 +757,7 @@ fn read(
     params: &ReadParams,
     high_watermark: Offset,
     upper: Offset,
+    checks_headers: bool,
 ) -> Result<LogReadResult, PartitionError> {
     let diverging = divergence(log, params);
     let last_stable = log.last_stable_offset(high_watermark);
@@ -770,6 +772,9 @@ fn read(
         true => {
             let read = log.read_committed(params.offset, params.bytes_max, upper, params.at_least_one)?;
             read.map_or((None, Vec::new()), |(slice, aborted)| (Some(slice), aborted))
+        }
+        false if checks_headers => {
+            (log.read_checked(params.offset, params.bytes_max, upper, params.at_least_one)?, Vec::new())
         }
         false => (log.read(params.offset, params.bytes_max, upper, params.at_least_one)?, Vec::new()),
     };

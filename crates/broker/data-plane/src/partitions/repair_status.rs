@@ -34,8 +34,8 @@ pub struct RepairProgress {
     pub accepted: OffsetSet,
     /// The reason why offsets were removed from `accepted` although they are still damaged.
     pub loss_error: Option<String>,
-    /// The first and the last step of a copy from or to this log since its last cleaner pass.
-    copied_at: Option<(Millis, Millis)>,
+    /// The first and the last request for a pause since the last cleaner pass.
+    paused_at: Option<(Millis, Millis)>,
 }
 
 /// The repairs of a broker since its start.
@@ -75,21 +75,21 @@ impl RepairStatus {
         description.unwrap_or("the repair is queued").to_owned()
     }
 
-    /// Notes a step of a copy, which a compaction of either log would restart.
+    /// Notes that a repair needs the log unchanged: it copies from or to it, or another replica is damaged.
     pub fn pause_compaction(&mut self, now: Millis) {
-        self.progress().copied_at.get_or_insert((now, now)).1 = now;
+        self.progress().paused_at.get_or_insert((now, now)).1 = now;
     }
 
     /// Whether the cleaner must not change the log.
     pub fn is_compaction_paused(&self, now: Millis) -> bool {
-        let copied_at = self.0.as_ref().and_then(|it| it.copied_at);
-        copied_at.is_some_and(|(first, last)| now < first.after(PAUSE_MAX).min(last.after(PAUSE_PER_STEP)))
+        let paused_at = self.0.as_ref().and_then(|it| it.paused_at);
+        paused_at.is_some_and(|(first, last)| now < first.after(PAUSE_MAX).min(last.after(PAUSE_PER_STEP)))
     }
 
-    /// Notes a complete cleaner pass, which allows another pause.
+    /// Notes that a cleaner pass is complete or none is due, which allows another pause.
     pub fn record_compaction(&mut self) {
         if let Some(progress) = &mut self.0 {
-            progress.copied_at = None;
+            progress.paused_at = None;
         }
     }
 

@@ -90,11 +90,8 @@ pub(super) fn check(change: impl FnOnce(&mut ClusterObservation), expected: &str
     let report = diagnose(&cluster, &THRESHOLDS);
     let problems = report.problems.iter().map(|it| format!("{}{:?}", it.code, it.nodes));
     let skipped = report.skipped.iter().map(|it| format!("?{}{:?}", it.check.name(), it.nodes));
-    assert_eq!(
-        problems.chain(skipped).collect::<Vec<_>>().join(" ").replace("[]", ""),
-        expected,
-        "{report:#?}"
-    );
+    let found = problems.chain(skipped).collect::<Vec<_>>().join(" ").replace("[]", "");
+    assert_eq!(found, expected, "{report:#?}");
 }
 
 /// Each clock is given as its true offset, and the delays of the request and of the response.

@@ -259,22 +259,16 @@ fn describe(stored: ChangeCause, broker: i32) -> Cause {
             return cause("unclean-election", "a client requested an unclean leader election");
         }
         C::LeaderRebalance => {
-            return cause(
-                "leader-rebalance",
-                "auto.leader.rebalance.enable moved the leadership to the preferred replica",
-            );
+            let text = "auto.leader.rebalance.enable moved the leadership to the preferred replica";
+            return cause("leader-rebalance", text);
         }
         C::UncleanElectionEnabled => {
-            return cause(
-                "unclean-election-enabled",
-                "the partition was offline, and unclean.leader.election.enable is true",
-            );
+            let text = "the partition was offline, and unclean.leader.election.enable is true";
+            return cause("unclean-election-enabled", text);
         }
         C::MinIsrChanged => {
-            return cause(
-                "elr-cleared",
-                "the ISR meets the new min.insync.replicas, so records are committed without the ELR",
-            );
+            let text = "the ISR meets the new min.insync.replicas, so records are committed without the ELR";
+            return cause("elr-cleared", text);
         }
         C::LogsCompared => return cause("logs-compared", "the complete replicas had stopped uncleanly"),
         C::NoCompleteReplica => {

@@ -11,6 +11,7 @@ use crate::error::LogError;
 use crate::integrity::Integrity;
 use crate::manifest::Replacement;
 use crate::partition::Log;
+use crate::segment::HeaderMismatch;
 use crate::summary::Digest;
 use crate::verifier::{SegmentView, Verifier, VerifyOptions, VerifyOutcome};
 
@@ -75,6 +76,8 @@ impl Log {
                 self.manifest.contents.replacement = Some(Replacement { offsets, ..Replacement::default() });
             }
             self.store_damage()?;
+        } else if let Some(mismatch) = &mut self.segments[index].header_mismatch {
+            *mismatch = HeaderMismatch::Harmless;
         }
         if is_intact && self.segments[index].summary.is_none() {
             let (summary, is_closed) =

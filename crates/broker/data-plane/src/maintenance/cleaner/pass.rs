@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use crate::integrity::verify_unlisted;
 use crate::maintenance::cleaner::horizon::has_incomplete_copy;
 use crate::maintenance::cleaner::throttle::CleanerThrottle;
-use crate::maintenance::cleaner::{PassPlan, find_cleanable, has_current_metadata};
+use crate::maintenance::cleaner::{PassPlan, find_cleanable, has_current_metadata, waits_for_repair};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
 use crate::storage::disk_space::SpaceLevel;
@@ -208,9 +208,7 @@ fn swap(
             return Ok(false);
         }
         // A reverted change no longer counts as one, so its removals would bypass the trash.
-        if state.settings.compaction() != Some(rules)
-            || state.repair.is_compaction_paused(plane.options.clock.now())
-        {
+        if state.settings.compaction() != Some(rules) || waits_for_repair(plane, key, &mut state) {
             cleaned.discard();
             return Ok(false);
         }
@@ -472,6 +470,28 @@ mod tests {
             state.repair.pause_compaction(after(3_600));
             assert!(!state.repair.is_compaction_paused(after(3_601)));
         });
+    }
+
+    #[test]
+    fn damage_of_another_replica_pauses_compaction() {
+        for (damaged, is_paused) in [(1, false), (2, true)] {
+            run(async {
+                let mut harness = Harness::open(&disk(), true).await;
+                let (replica, rules) = enable_compaction(&mut harness).await;
+                let change = PartitionChangeRecord {
+                    partition_id: 0,
+                    topic_id: TOPIC,
+                    damaged_replicas: Some(vec![damaged]),
+                    ..PartitionChangeRecord::default()
+                };
+                harness.apply_records(vec![change.into()]).await;
+                let (plane, cleaned) =
+                    (&harness.data.plane, clean_first_segment(&replica, Timestamp::new(1_000)));
+                let is_swapped = swap(plane, &replica, cleaned, rules).expect("no fault");
+                assert_eq!(replica.peek().repair.is_compaction_paused(plane.options.clock.now()), is_paused);
+                assert!(!(is_paused && is_swapped));
+            });
+        }
     }
 
     #[test]

@@ -113,7 +113,10 @@ impl PartitionState {
         let (local, end) = (log.start_offset(), log.end_offset());
         let last_stable = log.last_stable_offset(high_watermark);
         if params.offset >= local {
-            return Ok(LogReadResult { log_start, ..read(log, params, high_watermark, high_watermark)? });
+            return Ok(LogReadResult {
+                log_start,
+                ..read(log, params, high_watermark, high_watermark, false)?
+            });
         }
         // A consumer that takes this follower for the leader would reset its offset after OFFSET_OUT_OF_RANGE.
         let epoch = epoch.ok_or(PartitionError::NotLeader)?;
