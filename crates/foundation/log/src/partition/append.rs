@@ -307,7 +307,8 @@ impl Log {
             rest = rest.get(header.size_bytes..).unwrap_or_default();
             self.update_producer_state(index, header, marker)?;
             let segment = self.active_segment_mut();
-            segment.created_at.get_or_insert(now);
+            // A time from a clock that was ahead would prevent the roll, and so retention.
+            segment.created_at = Some(segment.created_at.map_or(now, |created| created.min(now)));
             segment.on_append(header, header.max_timestamp, interval);
         }
         (self.end_offset, self.assumed_epoch) = (last.next_offset(), None);

@@ -244,6 +244,17 @@ fn segment_rolls_when_its_index_is_full_or_it_is_too_old() {
     assert_eq!(log.segments.len(), 2, "the segment's age survives a restart");
 }
 
+#[test]
+fn a_segment_rolls_on_time_after_the_clock_is_set_back() {
+    let options = LogConfig { segment_age: Duration::from_millis(10), ..LogConfig::default() };
+    let mut log = Log::create(Arc::new(MemDisk::new()), DIR.into(), options, None).expect("no fault");
+    for (now, segments) in [(1_000_000, 1), (100, 1), (110, 1), (111, 2)] {
+        log.append_as_leader(&batch(0, 1), LeaderEpoch::new(0), Timestamp::new(now), &RULES)
+            .expect("no fault");
+        assert_eq!(log.segments.len(), segments, "at {now}");
+    }
+}
+
 /// Without jitter, partitions that were created together would all roll at the same time.
 #[test]
 fn jitter_spreads_segment_rolls() {
