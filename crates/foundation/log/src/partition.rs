@@ -19,6 +19,7 @@ mod arrivals;
 mod closed;
 mod compact;
 mod compacted_end;
+mod copy_end;
 mod inherited;
 mod leader_epochs;
 mod lookup;

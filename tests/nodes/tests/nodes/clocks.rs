@@ -185,6 +185,29 @@ fn a_broker_stays_fenced_until_it_has_seen_another_clock() {
 }
 
 #[test]
+fn a_starting_broker_waits_for_a_third_clock_before_it_stamps_by_one_that_is_ahead() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 3).await;
+        create_on(&cluster.client(1).await, "t", &[2], &[("message.timestamp.type", "LogAppendTime")]).await;
+        sleep(SETTLE).await;
+        for id in [3, 2, 1] {
+            cluster.stop(id).await;
+        }
+        cluster.set_clock_error(1, EIGHT_DAYS_MS);
+        cluster.boot(1).await;
+        cluster.boot(2).await;
+        assert!(timeout(Duration::from_secs(2), cluster.ready(2)).await.is_err());
+        cluster.boot(3).await;
+        cluster.ready(2).await;
+        let client = cluster.client(2).await;
+        leader(&client, "t").await;
+        assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
+        assert_eq!(offset_at(&client, "t", START_MS + EIGHT_DAYS_MS).await, -1);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn a_broker_waits_briefly_for_stopped_nodes_and_a_single_node_does_not_wait() {
     for (size, seconds) in [(1, 1), (2, 4)] {
         run(async {

@@ -47,7 +47,7 @@ pub fn encode(
     let (start, written) = (log.start_offset(), state.loaded_manifest().map(|it| it.manifest.start()));
     if state.settings.topic.remote.is_enabled
         && written.unwrap_or_default() < start
-        && start <= state.remote.start()
+        && (start <= state.remote.start() || state.remote.leader_start == Some(start))
     {
         fields.push((PENDING_START, start.get().to_be_bytes().to_vec()));
     }

@@ -4,13 +4,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use disk::{read_file, write_atomically};
-use model::{LeaderEpoch, Offset, ProducerId, Timestamp, TopicId, is_planted};
-use records::batch::{BatchHeader, HEADER_BYTES, write_empty_batch};
+use model::{LeaderEpoch, Offset, ProducerId, TopicId};
 
 use crate::dirs::log_dir::RESTORED_FILE;
 use crate::error::LogError;
-use crate::partition::{AppendError, Log};
-use crate::producers::ActiveProducer;
+use crate::partition::Log;
 use crate::trash::{Entry, LogTrash, Removed};
 
 /// The file holds one decimal number.
@@ -118,65 +116,6 @@ impl Log {
         let path = self.dir.join(RESTORED_FILE);
         write_atomically(self.disk.as_ref(), &path, format!("{epoch}\n").as_bytes())
             .map_err(LogError::io("write", &path))
-    }
-
-    /// Truncates the copy of an entry after the batch that has the record before `end`.
-    pub(super) fn truncate_copy_after(&mut self, end: Offset, now: Timestamp) -> Result<(), LogError> {
-        let last = self.batch_at(end.plus(-1))?.filter(|it| it.base_offset < end);
-        self.truncate_to(last.map_or(end, |it| it.next_offset()))?;
-        self.end_with_batch(now)
-    }
-
-    /// Puts an empty batch at the last offset if compaction has left a gap there. No fetch could otherwise reach the log end.
-    fn end_with_batch(&mut self, now: Timestamp) -> Result<(), LogError> {
-        let last = self.end_offset.plus(-1);
-        if last < self.start_offset || self.batch_at(last)?.is_some() {
-            return Ok(());
-        }
-        let header = BatchHeader {
-            base_offset: last,
-            size_bytes: HEADER_BYTES,
-            leader_epoch: self.epoch_at(last).unwrap_or_default(),
-            magic: 2,
-            crc: 0,
-            attributes: 0,
-            last_offset_delta: 0,
-            base_timestamp: Timestamp::new(-1),
-            max_timestamp: Timestamp::new(-1),
-            producer_id: -1,
-            producer_epoch: -1,
-            base_sequence: -1,
-            count: 0,
-        };
-        let mut batch = Vec::new();
-        write_empty_batch(&header, &mut batch);
-        self.truncate_to(last)?;
-        self.append_as_follower(&batch, now).map_err(|error| self.copy_error(error))?;
-        self.flush()
-    }
-
-    /// Converts the error of an append to the copy of an entry.
-    fn copy_error(&self, error: AppendError) -> LogError {
-        match error {
-            AppendError::Log(error) => error,
-            error => LogError::Corrupt { path: self.dir.clone(), reason: error.to_string() },
-        }
-    }
-
-    /// Ends the open transactions of the copy of an entry, if their outcome is known. The others stay unresolved.
-    pub(super) fn end_transactions(
-        &mut self,
-        is_committed: impl Fn(&ActiveProducer) -> Option<bool>,
-        epoch: LeaderEpoch,
-        now: Timestamp,
-    ) -> Result<(), LogError> {
-        let open: Vec<_> = self.producers.states().filter(|it| it.transaction_start.is_some()).collect();
-        for producer in &open {
-            let Some(commit) = is_committed(producer) else { continue };
-            let commit = commit || is_planted!(RestoreCommitsTransactions);
-            self.end_inherited(producer, commit, epoch, now).map_err(|error| self.copy_error(error))?;
-        }
-        if open.is_empty() { Ok(()) } else { self.flush() }
     }
 
     /// Makes a restored log that of a new topic, and renames it to `path`.

@@ -284,7 +284,7 @@ impl Log {
                 cursor.next().map_err(|error| self.scan_error(&self.segments[index], error))?
             {
                 let is_removed_marker = header.is_control() && header.count == 0;
-                is_compacted |= is_removed_marker || header.base_offset > next;
+                is_compacted |= header.count <= header.last_offset_delta || header.base_offset > next;
                 next = header.next_offset();
                 if let Some(producer) = header.producer().filter(|_| !is_removed_marker) {
                     unseen.remove(&producer.id);

@@ -183,7 +183,7 @@ impl TimeTracker {
                 self.reference.later = later.max(self.reference.offset);
                 if has_waited {
                     self.use_own_clock(self.reference.later);
-                } else if matches!(median, Some(Median::Tie { .. })) || agree(later, self.reference.offset) {
+                } else if agree(later, self.reference.offset) {
                     self.allow_stamps();
                 }
             }

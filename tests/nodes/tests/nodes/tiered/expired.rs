@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::faulty::{self, Fault};
 use super::{CONFIGS, TIERED, read, start_tiered, wait_for_local_start, write};
 use crate::support::records::{configure, delete_records, wait_for_isr};
-use crate::support::{run, trash};
+use crate::support::{formatted, run, trash};
 
 #[test]
 fn expired_segments_return_once_retention_is_raised() {
@@ -108,6 +108,35 @@ fn a_leader_records_the_time_of_records_that_expire_before_their_upload() {
         let text = read_file(cluster.disk(2), path, 64).expect("it exists");
         assert!(text.starts_with(b"00000000000000000020 "), "{text:?}");
         store.set(Fault::None);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_rebuilt_replica_learns_from_the_next_leader_that_records_expired_before_their_upload() {
+    run(async {
+        let limits = [("retention.ms", "150000"), ("message.timestamp.type", "LogAppendTime")];
+        let (mut cluster, store, client, id) = faulty::start(&[&CONFIGS[..], &limits].concat()).await;
+        let leader = cluster.client(2).await;
+        write(&leader, 0..15).await;
+        wait_for_local_start(&leader, 9).await;
+        store.set(Fault::Hangs);
+        write(&leader, 15..20).await;
+        sleep(Duration::from_secs(190)).await;
+        wait_for_local_start(&leader, 20).await;
+        write(&leader, 20..25).await;
+        faulty::fail_over(&mut cluster, &client).await;
+        cluster.replace_disk(2, formatted(2));
+        cluster.boot(2).await;
+        sleep(Duration::from_secs(10)).await;
+        wait_for_isr(&client, "t", "3 [2, 3]").await;
+        cluster.stop(3).await;
+        store.set(Fault::None);
+        sleep(Duration::from_secs(90)).await;
+        let rebuilt = cluster.client(2).await;
+        let stalls = faulty::stalls(&rebuilt).await;
+        assert!(!stalls.contains("are stalled"), "{stalls}");
+        read(&rebuilt, id, 20, 25).await;
         cluster.stop_all().await;
     });
 }

@@ -168,10 +168,9 @@ impl Scenario {
         };
         let (mut copy, _) = self.trash.restore(&entry, Some(Path::new(DIR)), &new).expect("no fault");
         let end = copy.end_offset();
-        assert!(
-            copy.read(end.plus(-1), 1, end, true).expect("in range").is_some(),
-            "no fetch reaches the end"
-        );
+        let last = copy.batch_at(end.plus(-1)).expect("no fault").expect("a fetch can reach the end");
+        // Only a batch that starts before the log, and so has one record in it, cannot be extended.
+        assert!(last.count > 0 || read_committed(&mut copy).len() <= 1, "it ends with an empty batch");
         check(&mut copy, &self.committed, entry.end);
     }
 

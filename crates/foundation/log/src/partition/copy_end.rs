@@ -1,0 +1,121 @@
+//! Gives the copy of a trash entry a valid end: a complete batch, and the markers of its transactions.
+
+use model::{LeaderEpoch, Offset, Timestamp, is_planted};
+use records::batch::{BatchHeader, BatchRef, HEADER_BYTES, patch, write_empty_batch};
+
+use crate::error::LogError;
+use crate::partition::{AppendError, Log};
+use crate::producers::ActiveProducer;
+
+impl Log {
+    /// Truncates the copy of an entry after the batch that has the record before `end`.
+    pub(super) fn truncate_copy_after(&mut self, end: Offset, now: Timestamp) -> Result<(), LogError> {
+        let last = self.batch_at(end.plus(-1))?.filter(|it| it.base_offset < end);
+        self.truncate_to(last.map_or(end, |it| it.next_offset()))?;
+        self.close_last_gap(now)
+    }
+
+    /// Closes a gap that compaction has left before the log end, which no fetch could otherwise reach. The last batch with
+    /// records takes its offsets if it can, because kafka-go reads a log that ends with an empty batch endlessly.
+    fn close_last_gap(&mut self, now: Timestamp) -> Result<(), LogError> {
+        let last = self.end_offset.plus(-1);
+        if last < self.start_offset || self.batch_at(last)?.is_some_and(|it| has_records(&it)) {
+            return Ok(());
+        }
+        let (from, batch) = match self.last_batch_ending_at(last)? {
+            Some(replacement) => replacement,
+            None if self.batch_at(last)?.is_some() => return Ok(()),
+            None => (last, empty_batch(last, self.epoch_at(last).unwrap_or_default())),
+        };
+        self.truncate_to(from)?;
+        self.append_as_follower(&batch, now).map_err(|error| self.copy_error(error))?;
+        self.flush()
+    }
+
+    /// Returns the offset of the last batch with records, and a version of it that ends at `last`, if its format has one.
+    fn last_batch_ending_at(&mut self, last: Offset) -> Result<Option<(Offset, Vec<u8>)>, LogError> {
+        let header = self.last_batch_with_records()?;
+        let Some(header) = header.filter(|it| !it.is_legacy() && it.base_offset >= self.start_offset) else {
+            return Ok(None);
+        };
+        let slice = self.read(header.base_offset, 1, header.next_offset(), true)?;
+        let Some((slice, delta)) = slice.zip(i32::try_from(last.since(header.base_offset)).ok()) else {
+            return Ok(None);
+        };
+        let mut batch = slice.read().map_err(LogError::io("read", &self.dir))?;
+        // A new CRC must not cover corrupt records.
+        BatchRef::parse(&batch)
+            .and_then(|it| it.check_crc())
+            .map_err(|error| self.copy_error(error.into()))?;
+        if header.is_control() {
+            patch::set_offset_and_epoch(&mut batch, last, header.leader_epoch);
+        } else {
+            patch::set_last_offset_delta(&mut batch, delta);
+        }
+        Ok(Some((header.base_offset, batch)))
+    }
+
+    fn last_batch_with_records(&mut self) -> Result<Option<BatchHeader>, LogError> {
+        for index in (0..self.segments.len()).rev() {
+            let (mut cursor, mut found) = (self.cursor_from(index, |_| None)?, None);
+            while let Some(batch) =
+                cursor.next().map_err(|error| self.scan_error(&self.segments[index], error))?
+            {
+                found = Some(batch.header).filter(has_records).or(found);
+            }
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Converts the error of an append to the copy of an entry.
+    fn copy_error(&self, error: AppendError) -> LogError {
+        match error {
+            AppendError::Log(error) => error,
+            error => LogError::Corrupt { path: self.dir.clone(), reason: error.to_string() },
+        }
+    }
+
+    /// Ends the open transactions of the copy of an entry, if their outcome is known. The others stay unresolved.
+    pub(super) fn end_transactions(
+        &mut self,
+        is_committed: impl Fn(&ActiveProducer) -> Option<bool>,
+        epoch: LeaderEpoch,
+        now: Timestamp,
+    ) -> Result<(), LogError> {
+        let open: Vec<_> = self.producers.states().filter(|it| it.transaction_start.is_some()).collect();
+        for producer in &open {
+            let Some(commit) = is_committed(producer) else { continue };
+            let commit = commit || is_planted!(RestoreCommitsTransactions);
+            self.end_inherited(producer, commit, epoch, now).map_err(|error| self.copy_error(error))?;
+        }
+        if open.is_empty() { Ok(()) } else { self.flush() }
+    }
+}
+
+fn has_records(header: &BatchHeader) -> bool {
+    header.is_legacy() || header.count > 0
+}
+
+fn empty_batch(offset: Offset, epoch: LeaderEpoch) -> Vec<u8> {
+    let header = BatchHeader {
+        base_offset: offset,
+        size_bytes: HEADER_BYTES,
+        leader_epoch: epoch,
+        magic: 2,
+        crc: 0,
+        attributes: 0,
+        last_offset_delta: 0,
+        base_timestamp: Timestamp::new(-1),
+        max_timestamp: Timestamp::new(-1),
+        producer_id: -1,
+        producer_epoch: -1,
+        base_sequence: -1,
+        count: 0,
+    };
+    let mut batch = Vec::new();
+    write_empty_batch(&header, &mut batch);
+    batch
+}
