@@ -59,20 +59,11 @@ pub fn plan_records(
         if let Some(active) = selected.values().flatten().find(|it| it.is_cause_active) {
             return Err(RestoreError::StillInEffect(plan.topic, active.broker_id, active.detail.clone()));
         }
-        plan.warnings.extend((!left_out.is_empty()).then(|| {
-            format!(
-                "These partitions have records in the trash that do not fit in front of their logs: {}. Repeat this \
-                 to restore those into a new topic.",
-                some_of(&left_out)
-            )
-        }));
-        plan.warnings.extend((!skipped.is_empty()).then(|| {
-            format!(
-                "Consumers will skip records of these partitions that were deleted before their upload: {}. If a broker \
-                 still has them in its trash, restore them into a new topic (--as).",
-                some_of(&skipped)
-            )
-        }));
+        if !skipped.is_empty() && !query.allows_missing {
+            return Err(RestoreError::Gaps(plan.topic, some_of(&skipped)));
+        }
+        plan.warnings.extend(in_place_warnings(&left_out, &skipped));
+        plan.warnings.extend(compaction_warning(&plan, listing));
         return Ok(RestorePlan { target: plan.topic.clone(), is_in_place: true, ..plan });
     }
     let mut plan = into_new_topic(image, plan, query, &selected, &local)?;
@@ -82,6 +73,45 @@ pub fn plan_records(
     plan.warnings.extend(incomplete);
     tiered::complete_copies(&mut plan);
     Ok(plan)
+}
+
+/// Describes the partitions with selected records that do not return in place, and those with gaps.
+fn in_place_warnings(left_out: &[i32], skipped: &[String]) -> Vec<String> {
+    let mut warnings = Vec::new();
+    warnings.extend((!left_out.is_empty()).then(|| {
+            format!(
+                "These partitions have records in the trash that do not fit in front of their logs: {}. Repeat this \
+             to restore those into a new topic.",
+                some_of(left_out)
+            )
+        }));
+    warnings.extend((!skipped.is_empty()).then(|| {
+            format!(
+                "Consumers will skip records of these partitions that were deleted before their upload: {}. If a broker \
+             still has them in its trash, restore them into a new topic (--as).",
+                some_of(skipped)
+            )
+        }));
+    warnings
+}
+
+/// Returns a warning if a changed compaction has removed records at the restored offsets.
+fn compaction_warning(plan: &RestorePlan, listing: &TrashListing) -> Option<String> {
+    let cause = TrashCause::CompactionChanged.name();
+    let compacted =
+        by_partition(listing.entries.iter().filter(|it| it.topic_id == plan.topic_id && it.cause == cause));
+    let is_affected = |log: &&RestoredPartition| {
+        let mut entries = compacted.get(&log.partition).into_iter().flatten();
+        entries.any(|it| it.start_offset < log.end_offset && first_offset(log) < it.end_offset)
+    };
+    let affected = Vec::from_iter(plan.partitions.iter().filter(is_affected).map(|it| it.partition));
+    (!affected.is_empty()).then(|| {
+        format!(
+            "Compaction may have removed some of these records, in these partitions: {}. Restore those into a new \
+             topic (--cause {cause}).",
+            some_of(&affected)
+        )
+    })
 }
 
 /// Plans a copy of local entries into an ordinary new topic, which any broker can replicate. The plan has each of its
