@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use disk::{read_file, write_atomically};
-use openraft::async_runtime::WatchReceiver;
 
 use super::catch_up::logged_voters;
 use crate::eligibility::VoterEligibility;
