@@ -232,7 +232,9 @@ fn records_that_were_never_uploaded_return_in_a_new_topic_after_local_retention(
     site.produce("t", 300..400)?;
     site.offload("t", 300, 400)?;
     site.await_entry("records-deleted")?;
-    site.run("trash restore t")?;
+    let error = site.run("trash restore t").expect_err("it would leave a gap");
+    assert!(format!("{error:#}").contains("offsets 200 to 299"), "{error:#}");
+    site.run("trash restore t --allow-missing")?;
     site.kill_all()?;
     site.await_offsets("t", [0, 400, 400, 400])?;
     assert_eq!(site.run("consume t --from-beginning --exit-at-end")?, numbers(0..200) + &numbers(300..400));
