@@ -228,7 +228,7 @@ async fn query_remote(
     // A wrong location is empty, which must not count as a loss.
     location::verify(plane, remote_logs).await.map_err(text)?;
     let objects = remote_logs.objects(&folder, key.1);
-    let manifest = objects.newest_manifest().await.map_err(text)?;
+    let manifest = objects.served_manifest().await.map_err(text)?;
     let state = CopyState {
         intact: manifest.segments().iter().map(|it| it.base()..it.end).collect(),
         confirmed_end: manifest.end().unwrap_or_default(),

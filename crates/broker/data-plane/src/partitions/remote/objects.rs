@@ -79,8 +79,8 @@ impl PartitionObjects {
         Ok(())
     }
 
-    /// Downloads the newest manifest that is listed. Returns an empty one if there is none.
-    pub async fn newest_manifest(&self) -> io::Result<Manifest> {
+    /// Downloads the newest manifest that is listed, without its trash entries. Returns an empty one if there is none.
+    pub async fn served_manifest(&self) -> io::Result<Manifest> {
         let manifests = self.list().await?.into_iter().filter_map(|name| match name {
             ObjectName::Manifest(generation) => Some(generation).filter(|it| !it.is_announcement()),
             ObjectName::Segment(_) => None,
@@ -91,7 +91,7 @@ impl PartitionObjects {
 
     /// Returns the producer state snapshot at `end`. It is empty unless a remote segment ends there.
     pub async fn producers_at(&self, end: Offset) -> io::Result<Vec<u8>> {
-        let manifest = self.newest_manifest().await?;
+        let manifest = self.served_manifest().await?;
         match manifest.segments().iter().find(|segment| segment.end == end) {
             Some(segment) => Ok(self.segment_index(segment).await?.producers),
             None => Ok(Vec::new()),
