@@ -284,7 +284,7 @@ fn a_checked_read_fails_at_a_changed_offset_or_epoch() {
 #[test]
 fn a_wrong_epoch_cache_fails_checked_reads_only_until_a_verification() {
     let mut log = filled(&MemDisk::new(), SEGMENT_BYTES);
-    log.epochs.assign(model::LeaderEpoch::new(9), Offset::new(36));
+    log.epochs.assign(LeaderEpoch::new(9), Offset::new(36));
     let read = |log: &mut Log| log.read_checked(Offset::new(30), 1_000, Offset::new(40), true);
     assert!(read(&mut log).is_err());
     assert_eq!(verify(&mut log), []);
@@ -322,40 +322,6 @@ fn manifests_are_discarded_after_another_broker_has_written_the_recovery_points(
     }
     assert_eq!(checkpoint::read(&disk, dir, RECOVERY_POINT).expect("valid"), points);
     assert_eq!(verify(&mut restart(&log, RecoveryParams { synced_prefix: None, ..checkpoint(&log) })), []);
-}
-
-#[test]
-fn a_checked_read_fails_at_a_changed_offset_or_epoch() {
-    for (offset, byte, bits) in [(22, 7, 1), (22, 7, 4), (28, 7, 8), (22, 15, 4), (38, 15, 1)] {
-        let disk = MemDisk::new();
-        let mut log = filled(&disk, SEGMENT_BYTES);
-        let read = |log: &mut Log| log.read_checked(Offset::new(offset), 1, Offset::new(40), true);
-        assert!(matches!(read(&mut log), Ok(Some(_))));
-        inject(&disk, &mut log, offset, Fault::Flip(byte, bits));
-        assert!(matches!(read(&mut log), Err(LogError::Corrupt { .. })), "{offset} {byte} {bits}");
-        verify(&mut log);
-        assert!(matches!(read(&mut log), Err(LogError::Damaged { .. })), "{offset} {byte} {bits}");
-    }
-}
-
-#[test]
-fn a_wrong_epoch_cache_fails_checked_reads_only_until_a_verification() {
-    let mut log = filled(&MemDisk::new(), SEGMENT_BYTES);
-    log.epochs.assign(model::LeaderEpoch::new(9), Offset::new(36));
-    let read = |log: &mut Log| log.read_checked(Offset::new(30), 1_000, Offset::new(40), true);
-    assert!(read(&mut log).is_err());
-    assert_eq!(verify(&mut log), []);
-    assert!(matches!(read(&mut log), Ok(Some(_))));
-}
-
-#[test]
-fn the_last_batches_before_a_restart_are_cold_and_later_ones_are_not() {
-    let log = filled(&MemDisk::new(), 10_000);
-    assert!(log.is_cached(Offset::new(38), 1_000, false));
-    let mut log = restart(&log, checkpoint(&log));
-    assert!(!log.is_cached(Offset::new(38), 1_000, false));
-    append(&mut log, 2, 2).expect("no fault");
-    assert!(log.is_cached(Offset::new(40), 1_000, false));
 }
 
 #[test]

@@ -144,7 +144,7 @@ fn a_fetched_transaction_with_a_lost_marker_is_aborted() {
 fn a_transaction_ends_when_the_log_start_passes_its_damaged_marker() {
     for text in ["9@0t: a=1, commit9 / y=1 / z=1", "9@0t: a=1, commit9, y=1, z=1"] {
         let (mut log, end) = (restart(&damaged(text, 1), RecoveryParams::default()), Offset::new(4));
-        let reason = removal::Reason::new(model::TrashCause::RecordsDeleted, "");
+        let reason = Reason::new(TrashCause::RecordsDeleted, "");
         let disposal = removal::Proposal::Other { is_empty: false, reason: &reason }.disposal();
         log.advance_start_offset(Offset::new(2), &disposal).expect("no fault");
         assert_eq!(log.last_stable_offset(end), end);
