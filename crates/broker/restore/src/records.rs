@@ -63,7 +63,7 @@ pub fn plan_records(
             return Err(RestoreError::Gaps(plan.topic, some_of(&skipped)));
         }
         plan.warnings.extend(in_place_warnings(&left_out, &skipped));
-        plan.warnings.extend(compaction_warning(&plan, listing));
+        plan.warnings.extend(other_cause_warnings(&plan, listing, &selected));
         return Ok(RestorePlan { target: plan.topic.clone(), is_in_place: true, ..plan });
     }
     let mut plan = into_new_topic(image, plan, query, &selected, &local)?;
@@ -71,6 +71,7 @@ pub fn plan_records(
     plan.warnings.extend(warning);
     let incomplete = deleted_topic_warnings(image, &plan, listing);
     plan.warnings.extend(incomplete);
+    plan.warnings.extend(other_cause_warnings(&plan, listing, &selected));
     tiered::complete_copies(&mut plan);
     Ok(plan)
 }
@@ -93,6 +94,33 @@ fn in_place_warnings(left_out: &[i32], skipped: &[String]) -> Vec<String> {
             )
         }));
     warnings
+}
+
+/// Returns warnings for the entries of unselected causes that may have records which the plan lacks.
+fn other_cause_warnings(
+    plan: &RestorePlan,
+    listing: &TrashListing,
+    selected: &BTreeMap<i32, Vec<&TrashEntry>>,
+) -> Vec<String> {
+    let is_other = |cause: TrashCause| selected.values().flatten().all(|it| it.cause != cause.name());
+    let compacted = compaction_warning(plan, listing).filter(|_| is_other(TrashCause::CompactionChanged));
+    let unconfirmed = unconfirmed_warning(plan, listing).filter(|_| is_other(TrashCause::Unconfirmed));
+    compacted.into_iter().chain(unconfirmed).collect()
+}
+
+/// Returns a warning if a broker has later records than the plan, and does not know why its leader removed them.
+fn unconfirmed_warning(plan: &RestorePlan, listing: &TrashListing) -> Option<String> {
+    let cause = TrashCause::Unconfirmed.name();
+    let ends = BTreeMap::from_iter(plan.partitions.iter().map(|it| (it.partition, it.end_offset)));
+    let entries = listing.entries.iter().filter(|it| it.topic_id == plan.topic_id && it.cause == cause);
+    let later = entries.filter(|it| ends.get(&it.partition).is_none_or(|end| *end < it.end_offset));
+    let affected = Vec::from_iter(by_partition(later).into_keys());
+    (!affected.is_empty()).then(|| {
+        format!(
+            "The trash has further records of these partitions: {}. If the topic lacks them, restore them too (--cause {cause}).",
+            some_of(&affected)
+        )
+    })
 }
 
 /// Returns a warning if a changed compaction has removed records at the restored offsets.

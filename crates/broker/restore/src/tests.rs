@@ -233,9 +233,23 @@ fn remote_segments_return_in_place_with_the_local_records_that_were_never_upload
 }
 
 #[test]
-fn a_restore_in_place_names_a_compaction_entry_with_the_same_offsets() {
-    let query = TrashQuery { cause: "records-deleted".to_owned(), ..query() };
-    for (start, is_named) in [(4, true), (5, false)] {
+fn a_restore_names_the_partitions_with_further_unconfirmed_records() {
+    for (partition, end, is_named) in [(0, 5, false), (0, 9, true), (1, 5, true)] {
+        let mut listing =
+            listing(&format!("2 records-deleted 0 5 1 contiguous;1 unconfirmed 0 {end} 1"), &[]);
+        listing.entries[1].partition = partition;
+        for target in ["", "u"] {
+            let query = TrashQuery { target: target.to_owned(), ..query() };
+            let plan = plan_records(&image(&[7], true), &listing, &query).expect("a plan");
+            assert_eq!(plan.warnings.iter().any(|it| it.contains("--cause unconfirmed")), is_named);
+        }
+    }
+}
+
+#[test]
+fn a_restore_names_a_compaction_entry_with_the_same_offsets() {
+    for (start, target, is_named) in [(4, "", true), (4, "u", true), (5, "", false)] {
+        let query = TrashQuery { cause: "records-deleted".to_owned(), target: target.to_owned(), ..query() };
         let entries = format!("2 records-deleted 0 5 1 contiguous;2 compaction-changed {start} 9 1");
         let plan = plan_records(&image(&[7], true), &listing(&entries, &[]), &query).expect("a plan");
         assert_eq!(plan.warnings.iter().any(|it| it.contains("--cause compaction-changed")), is_named);

@@ -245,7 +245,11 @@ fn by_follower(records: Records, rules: &FollowerRules<'_>, evidence: &Evidence)
             Reason::new(TrashCause::Unconfirmed, "the leader has not confirmed a DeleteRecords request")
         }
         Decision::Wait(WaitReason::Retained) if exceeds_local && *remote_copy == RemoteCopy::Unknown => {
-            unconfirmed_upload()
+            if *is_requested {
+                Reason::new(TrashCause::FollowedLeader, "")
+            } else {
+                unconfirmed_upload()
+            }
         }
         Decision::Wait(WaitReason::Retained) if exceeds_local => match evidence.metadata {
             MetadataStatus::Stale => unconfirmed(WaitReason::StaleMetadata),

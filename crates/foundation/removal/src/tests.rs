@@ -184,6 +184,7 @@ fn a_follower_erases_only_what_its_own_evaluation_explains() {
             FollowerRules { remote_copy: RemoteCopy::Incomplete, ..tiered.clone() },
             "followed-leader",
         ),
+        (aged(HOUR), FollowerRules { is_requested: true, ..tiered.clone() }, "followed-leader"),
         (aged(HOUR), tiered, "unconfirmed"),
         (aged(HOUR), uploaded.clone(), "erase erase erase unconfirmed"),
         (

@@ -68,7 +68,7 @@ fn a_follower_keeps_the_records_that_a_leader_without_tiering_has_deleted() {
         write(&leader, 0..20).await;
         assert_eq!(delete_records(&leader, "t", 9, 5_000).await, "low 9");
         let entries = trash::describe(&client).await;
-        assert!(entries.iter().any(|it| it == "2 unconfirmed 0..9"), "{entries:?}");
+        assert!(entries.iter().any(|it| it == "2 followed-leader 0..9"), "{entries:?}");
         cluster.stop_all().await;
     });
 }
