@@ -232,9 +232,7 @@ fn records_that_were_never_uploaded_return_in_a_new_topic_after_local_retention(
     site.produce("t", 300..400)?;
     site.offload("t", 300, 400)?;
     site.await_entry("records-deleted")?;
-    let error = site.run("trash restore t").expect_err("it would leave a gap");
-    assert!(format!("{error:#}").contains("offsets 200 to 299"), "{error:#}");
-    site.run("trash restore t --allow-missing")?;
+    site.run("trash restore t")?;
     site.kill_all()?;
     site.await_offsets("t", [0, 400, 400, 400])?;
     assert_eq!(site.run("consume t --from-beginning --exit-at-end")?, numbers(0..200) + &numbers(300..400));

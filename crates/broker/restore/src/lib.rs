@@ -55,11 +55,6 @@ pub enum RestoreError {
         "No broker has a copy of these partitions of '{0}': {1}. If a log directory is offline, bring it back first. If you allow it (--allow-missing), they start without their local records."
     )]
     Missing(String, String),
-    /// A restore in place would leave gaps between remote segments.
-    #[error(
-        "Consumers would skip records of these partitions of '{0}' that were deleted before their upload: {1}. If a broker still has them in its trash, first restore them into a new topic (--as). If you then allow it (--allow-missing), the others return in place."
-    )]
-    Gaps(String, String),
     /// Retention would remove the records again.
     #[error(
         "Retention would remove the records of '{0}' again, because broker {1} still has the limit that removed them ({2}). Correct that setting first, or restore them into a new topic (--as)."
@@ -109,7 +104,7 @@ impl RestoreError {
                 ErrorCode::PolicyViolation
             }
             Self::Exists(_) => ErrorCode::TopicAlreadyExists,
-            Self::Missing(..) | Self::Gaps(..) | Self::RemoteMissing(..) | Self::StillInEffect(..) => {
+            Self::Missing(..) | Self::RemoteMissing(..) | Self::StillInEffect(..) => {
                 ErrorCode::PolicyViolation
             }
             Self::OpenTransaction(..) => ErrorCode::ConcurrentTransactions,

@@ -59,9 +59,6 @@ pub fn plan_records(
         if let Some(active) = selected.values().flatten().find(|it| it.is_cause_active) {
             return Err(RestoreError::StillInEffect(plan.topic, active.broker_id, active.detail.clone()));
         }
-        if !skipped.is_empty() && !query.allows_missing {
-            return Err(RestoreError::Gaps(plan.topic, some_of(&skipped)));
-        }
         plan.warnings.extend(in_place_warnings(&left_out, &skipped));
         plan.warnings.extend(other_cause_warnings(&plan, listing, &selected));
         return Ok(RestorePlan { target: plan.topic.clone(), is_in_place: true, ..plan });
@@ -79,20 +76,20 @@ pub fn plan_records(
 /// Describes the partitions with selected records that do not return in place, and those with gaps.
 fn in_place_warnings(left_out: &[i32], skipped: &[String]) -> Vec<String> {
     let mut warnings = Vec::new();
-    warnings.extend((!left_out.is_empty()).then(|| {
-            format!(
-                "These partitions have records in the trash that do not fit in front of their logs: {}. Repeat this \
-             to restore those into a new topic.",
-                some_of(left_out)
-            )
-        }));
-    warnings.extend((!skipped.is_empty()).then(|| {
-            format!(
-                "Consumers will skip records of these partitions that were deleted before their upload: {}. If a broker \
-             still has them in its trash, restore them into a new topic (--as).",
-                some_of(skipped)
-            )
-        }));
+    if !left_out.is_empty() {
+        warnings.push(format!(
+            "These partitions have records in the trash that do not fit in front of their logs: {}. Repeat this to \
+             restore those into a new topic.",
+            some_of(left_out)
+        ));
+    }
+    if !skipped.is_empty() {
+        warnings.push(format!(
+            "Consumers will skip records of these partitions that were deleted before their upload: {}. If a broker \
+             still has them in its trash, restore them into a new topic (--as) before they expire.",
+            some_of(skipped)
+        ));
+    }
     warnings
 }
 

@@ -227,8 +227,7 @@ fn remote_segments_return_in_place_with_the_local_records_that_were_never_upload
     check(parts, TrashQuery { entry_id: "e0".to_owned(), ..query() }, "t [1] remote 0, local 15..30");
     check("2 records-deleted 0 20 1 remote gap", query(), "t-restored [2] remote 0, local 20..20!");
     let late = "2 records-deleted 0 20 1 remote gap contiguous;2 records-deleted 15 30 1";
-    check(late, query(), "Gaps");
-    check(late, TrashQuery { allows_missing: true, ..query() }, "t [2, 1] remote 0, local unchanged..20!");
+    check(late, query(), "t [2, 1] remote 0, local unchanged..20!");
     check(late, TrashQuery { target: "u".to_owned(), ..query() }, "u [2] remote 0, local 15..30!");
 }
 
@@ -268,10 +267,7 @@ fn a_restore_in_place_names_and_counts_each_gap() {
         for (index, start, end) in [(0, 5, 8), (0, 20, 30), (1, 40, 50)] {
             listing.entries[index].gaps.push(OffsetGap { start, end });
         }
-        let error = plan_records(&image(&[7], true), &listing, &query()).expect_err("it has gaps");
-        assert!(error.to_string().contains(named), "{error}");
-        let allowed = TrashQuery { allows_missing: true, ..query() };
-        let plan = plan_records(&image(&[7], true), &listing, &allowed).expect("a plan");
+        let plan = plan_records(&image(&[7], true), &listing, &query()).expect("a plan");
         assert!(plan.warnings.iter().any(|it| it.contains(named)), "{plan:?}");
         assert_eq!(plan.partitions[0].skipped_offsets, count);
     }

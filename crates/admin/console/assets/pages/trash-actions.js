@@ -69,8 +69,6 @@ export function Restore({ selection, onRestored, onClose }) {
     html`<${TextField} label="Only if removed since" type="datetime-local" step="1" value=${since} onChange=${setSince} hint="Leave it empty for all records with this cause." />`}
     ${isTopic && (allowsMissing || preview.error?.code === "POLICY_VIOLATION") &&
     html`<${Checkbox} label="Allow missing partitions" hint="A partition of which no broker has a copy starts empty. One that lacks remote segments starts after them." checked=${allowsMissing} onChange=${setAllowsMissing} />`}
-    ${!isTopic && (allowsMissing || preview.error?.code === "POLICY_VIOLATION") &&
-    html`<${Checkbox} label="Allow gaps" hint="Consumers skip the records of a tiered topic that were deleted before their upload." checked=${allowsMissing} onChange=${setAllowsMissing} />`}
     <div aria-live="polite" class="stack">
       ${plan ? html`<${Preview} plan=${plan} />` : preview.error && !preview.loading ? html`<${ErrorNotice} error=${preview.error} />` : html`<${Loading} />`}
     </div>

@@ -45,7 +45,7 @@ pub struct RecordsArguments {
     /// Restore the records into this new topic. If they cannot return in place, the default is TOPIC-restored.
     #[arg(long = "as", value_name = "NEW", value_parser = parse_name)]
     new_name: Option<String>,
-    /// Allow gaps in a tiered topic. Without a Kastle controller, omit missing partitions and transactions with an unknown outcome.
+    /// Without a Kastle controller, omit missing partitions and transactions with an unknown outcome instead of failing.
     #[arg(long)]
     allow_missing: bool,
     #[command(flatten)]
