@@ -287,22 +287,27 @@ fn into_new_topic(
         // A stale replica of a deleted topic may be the longest, by expired records or an uncommitted tail.
         let is_whole = entries.iter().all(|it| !it.is_remote && it.cause == TrashCause::TopicDeleted.name());
         let recency = |it: &RestoredPartition| is_whole.then_some((it.leader_epoch, it.end_offset));
-        let best = candidates
-            .iter()
-            .max_by_key(|it| (recency(it), content(it), it.end_offset - first_offset(it), it.leader_epoch));
-        let Some(best) = best.cloned() else { continue };
+        candidates
+            .sort_by_key(|it| (recency(it), content(it), it.end_offset - first_offset(it), it.leader_epoch));
+        let mut distinct: Vec<RestoredPartition> = Vec::new();
+        for candidate in candidates.into_iter().rev() {
+            if !distinct.iter().any(|it| content(it) == content(&candidate) && covers(it, &candidate)) {
+                distinct.push(candidate);
+            }
+        }
+        let mut distinct = distinct.into_iter();
+        let Some(best) = distinct.next() else { continue };
         if entries.iter().any(|it| it.id == best.entry_id && advances_start(it) && it.has_open_transactions) {
             return Err(RestoreError::OpenTransaction(plan.topic, *index));
         }
-        // Truncated records may be of several histories, which have the same offsets.
-        let is_covered = |it: &RestoredPartition| {
-            content(it) == content(&best)
-                && first_offset(&best) <= first_offset(it)
-                && it.end_offset <= best.end_offset
-                && (it.leader_epoch == best.leader_epoch
-                    || it.end_offset < best.end_offset && it.leader_epoch < best.leader_epoch)
-        };
-        others.extend(candidates.iter().filter(|it| !is_covered(it)).map(|it| it.entry_id.clone()));
+        others.extend(distinct.map(|it| {
+            format!(
+                "{} (partition {index}, offsets {} to {})",
+                it.entry_id,
+                first_offset(&it),
+                it.end_offset - 1
+            )
+        }));
         plan.partitions.push(best);
     }
     plan.warnings.extend((!others.is_empty()).then(|| {
@@ -312,6 +317,14 @@ fn into_new_topic(
         )
     }));
     Ok(plan)
+}
+
+/// Whether `log` has the offsets of `other`, and the same history. Truncated records may be of several histories.
+fn covers(log: &RestoredPartition, other: &RestoredPartition) -> bool {
+    let continues = other.end_offset < log.end_offset && other.leader_epoch < log.leader_epoch;
+    first_offset(log) <= first_offset(other)
+        && other.end_offset <= log.end_offset
+        && (other.leader_epoch == log.leader_epoch || continues)
 }
 
 /// Returns a warning if a new log may end within a transaction whose outcome is lost. The index of a remote segment has

@@ -256,6 +256,13 @@ fn a_restore_names_a_compaction_entry_with_the_same_offsets() {
 }
 
 #[test]
+fn a_new_topic_names_each_range_that_it_lacks_once() {
+    let entries = "2 records-deleted 0 9 1;1 followed-leader 20 25 1;2 records-deleted 20 25 1";
+    let plan = plan_records(&image(&[7], true), &listing(entries, &[]), &query()).expect("a plan");
+    assert!(plan.warnings.iter().any(|it| it.ends_with(": e2 (partition 0, offsets 20 to 24).")), "{plan:?}");
+}
+
+#[test]
 fn a_restore_in_place_names_and_counts_each_gap() {
     let remote =
         "2 records-deleted 0 20 1 remote gap contiguous;2 records-deleted 30 40 1 remote gap contiguous";
