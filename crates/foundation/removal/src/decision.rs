@@ -187,7 +187,10 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
     }
     let exceeded = |cause, text: &str| Decision::Trash(Reason::new(cause, text).with_limits(limits));
     let plausible = if is_planted!(ArrivalExpiryErased) { settled } else { settled.plausible_for(records) };
-    if !plausible.remove(records, time.presumed) {
+    // A clock that is ahead makes new records look both late and old.
+    let is_arrival_in_doubt =
+        records.arrived > Some(time.confirmed) && !settled.remove(records, time.confirmed);
+    if !plausible.remove(records, time.presumed) && !is_arrival_in_doubt {
         return exceeded(TrashCause::ExpiredOnArrival, "exceeded on arrival");
     }
     if !plausible.remove(records, time.confirmed) {
