@@ -1,8 +1,8 @@
 //! Finds records that followers have moved to the trash only because a leader's log started after them.
 //!
 //! They are reported if the topic does not serve them, no replica explains their removal, and one replica lacks them
-//! without having followed. If all that respond have followed, the leader is down, or runs Kafka or an earlier release,
-//! and may have had a reason.
+//! without having followed. If that replica is down, or runs an earlier release, it may have had a reason, so the
+//! report is only a note.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -32,13 +32,28 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
         }
     }
     let (mut names, mut topics, mut holders) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut doubtful = Vec::new();
     for ((topic, index), replicas) in &partitions {
         for (id, replica) in replicas {
-            let Some(offsets) = unexplained(replica, replicas, &reporting) else { continue };
-            names.push(format!("{topic}-{index} (offsets {} to {})", offsets.start, offsets.end - 1));
-            topics.push(*topic);
-            holders.insert(*id);
+            let Some(offsets) = unexplained(replica, replicas) else { continue };
+            let name = format!("{topic}-{index} (offsets {} to {})", offsets.start, offsets.end - 1);
+            let has_dropped = |id: &i32| replicas.get(id).is_none_or(|it| it.followed_end < offsets.end);
+            if replica.brokers.iter().any(|id| reporting.contains(id) && has_dropped(id)) {
+                names.push(name);
+                topics.push(*topic);
+                holders.insert(*id);
+            } else if replica.brokers.iter().any(has_dropped) {
+                doubtful.push(name);
+            }
         }
+    }
+    doubtful.dedup();
+    if !doubtful.is_empty() {
+        report.notes.push(format!(
+            "a leader that is down or runs an earlier release has dropped records, which its followers have in their \
+             trash: {}. Unless they were deleted on purpose, check its clock and retention settings, and restore them",
+            text::some_of(&doubtful)
+        ));
     }
     names.dedup();
     topics.dedup();
@@ -74,11 +89,60 @@ fn replica_of<'a>(node: &'a NodeObservation, entry: &TrashEntry) -> Option<&'a R
     starts.replicas.iter().find(|it| it.partition == entry.partition && it.topic == entry.topic)
 }
 
-/// Returns the offsets in the trash of `replica` that are reported.
-fn unexplained(replica: &ReplicaStart, all: &Replicas<'_>, reporting: &BTreeSet<i32>) -> Option<Range<i64>> {
+/// Returns the offsets in the trash of `replica` that no replica serves or explains.
+fn unexplained(replica: &ReplicaStart, all: &Replicas<'_>) -> Option<Range<i64>> {
     let explained_end = all.values().map(|it| it.explained_end).max()?;
     let served_start = all.values().map(|it| it.served_start).filter(|it| *it >= 0).min()?;
     let (start, end) = (replica.followed_start.max(explained_end), replica.followed_end.min(served_start));
-    let has_dropped = |id: &i32| reporting.contains(id) && all.get(id).is_none_or(|it| it.followed_end < end);
-    (start < end && replica.brokers.iter().any(has_dropped)).then_some(start..end)
+    (start < end).then_some(start..end)
+}
+
+#[cfg(test)]
+mod tests {
+    use private_rpc::diagnosis::{LogStartFacts, RecordFacts, ReplicaStart};
+
+    use crate::health::observation::ClusterObservation;
+    use crate::health::report::HealthReport;
+    use crate::health::tests::check;
+
+    #[test]
+    fn a_followed_start_is_reported_unless_a_replica_explains_it_or_may_do_so() {
+        let start = |followed_end, explained_end, served_start| {
+            let brokers = vec![1, 2];
+            Some(vec![ReplicaStart {
+                brokers,
+                followed_end,
+                explained_end,
+                served_start,
+                ..ReplicaStart::default()
+            }])
+        };
+        let reported = "leader-dropped-records[2]";
+        for (leader, follower, expected) in [
+            (Some(Vec::new()), start(9, 0, 9), reported),
+            // DeleteRecords explains a part, or all.
+            (start(0, 5, 9), start(9, 0, 9), reported),
+            (start(0, 9, 9), start(9, 0, 9), ""),
+            // The leader runs an earlier release, or follows a mirror's source.
+            (None, start(9, 0, 9), ""),
+            (start(9, 0, 9), start(9, 0, 9), ""),
+            // The remote storage serves a part, or all, or the manifest is not loaded.
+            (start(0, 0, 5), start(9, 0, -1), reported),
+            (start(0, 0, 0), start(9, 0, -1), ""),
+            (Some(Vec::new()), start(9, 0, -1), ""),
+        ] {
+            let plant = |cluster: &mut ClusterObservation| {
+                let is_leader_unknown = leader.is_none();
+                for (node, replicas) in cluster.nodes.iter_mut().zip([leader, follower]) {
+                    let log_starts = replicas.map(|replicas| LogStartFacts { replicas });
+                    node.facts.as_mut().expect("the node has facts").records =
+                        Some(RecordFacts { log_starts, ..RecordFacts::default() });
+                }
+                let mut report = HealthReport::default();
+                super::check(cluster, &mut report);
+                assert_eq!(report.notes.concat().contains("0 to 8"), is_leader_unknown);
+            };
+            check(plant, expected);
+        }
+    }
 }

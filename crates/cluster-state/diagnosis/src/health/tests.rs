@@ -271,43 +271,6 @@ fn each_fault_of_a_replica_is_a_problem_unless_the_release_reports_none() {
 }
 
 #[test]
-fn a_followed_start_is_reported_unless_a_replica_explains_it_or_may_do_so() {
-    let start = |followed_end, explained_end, served_start| {
-        let brokers = vec![1, 2, 3];
-        Some(vec![ReplicaStart {
-            brokers,
-            followed_end,
-            explained_end,
-            served_start,
-            ..ReplicaStart::default()
-        }])
-    };
-    let reported = "leader-dropped-records[2]";
-    for (leader, follower, expected) in [
-        (Some(Vec::new()), start(9, 0, 9), reported),
-        // DeleteRecords explains a part, or all.
-        (start(0, 5, 9), start(9, 0, 9), reported),
-        (start(0, 9, 9), start(9, 0, 9), ""),
-        // The leader runs an earlier release, or follows a mirror's source.
-        (None, start(9, 0, 9), ""),
-        (start(9, 0, 9), start(9, 0, 9), ""),
-        // The remote storage serves a part, or all, or the manifest is not loaded.
-        (start(0, 0, 5), start(9, 0, -1), reported),
-        (start(0, 0, 0), start(9, 0, -1), ""),
-        (Some(Vec::new()), start(9, 0, -1), ""),
-    ] {
-        let plant = |cluster: &mut ClusterObservation| {
-            for (node, replicas) in cluster.nodes.iter_mut().zip([leader, follower]) {
-                let log_starts = replicas.map(|replicas| LogStartFacts { replicas });
-                node.facts.as_mut().expect("the node has facts").records =
-                    Some(RecordFacts { log_starts, ..RecordFacts::default() });
-            }
-        };
-        check(plant, expected);
-    }
-}
-
-#[test]
 fn a_trash_entry_is_not_reported_once_its_offsets_are_served_again() {
     let records = |explained_end, served_start, trash| {
         let replicas = vec![ReplicaStart { explained_end, served_start, ..ReplicaStart::default() }];
