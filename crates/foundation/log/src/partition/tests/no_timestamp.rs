@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use disk::{Disk, MemDisk};
+use disk::{Disk, MemDisk, OpenMode};
 use model::{LeaderEpoch, Offset, Timestamp};
 use records::batch::{BatchBuilder, NewRecord};
 
@@ -57,6 +57,17 @@ fn retention_uses_the_file_modification_time() {
     check(4_001, 1);
     check(8_000, 1);
     check(8_001, 2);
+}
+
+/// Tiered storage uses this time as an upper bound for the timestamps of the records before an empty log.
+#[test]
+fn an_empty_log_has_the_timestamp_of_its_segment_file() {
+    let (disk, mut log) = write_log();
+    log.truncate_fully_and_start_at(Offset::new(30)).expect("no fault");
+    let file = disk.open(&log.active_segment().path(&log.dir), OpenMode::ReadWrite).expect("no fault");
+    file.set_modified(Timestamp::new(20_000)).expect("no fault");
+    assert!(log.find_timestamp(Timestamp::new(0)).expect("no fault").is_none());
+    assert_eq!(log.active_segment_timestamp().expect("no fault"), Timestamp::new(20_000));
 }
 
 #[test]
