@@ -36,7 +36,7 @@ pub fn find(image: &Image, reports: &BTreeMap<NodeId, &LoadReport>) -> BTreeMap<
     for broker in image.brokers().filter(|it| is_active(it)) {
         let exclusion =
             match reports.get(&broker.id).zip(reference).map(|(own, other)| difference(own, other)) {
-                Some(Some(setting)) => Exclusion::Setting(setting.name.clone()),
+                Some(Some((setting, _))) => Exclusion::Setting(setting.name.clone()),
                 _ if broker.is_degraded() => Exclusion::Degraded,
                 None => Exclusion::Unreported,
                 Some(None) => continue,
@@ -46,10 +46,15 @@ pub fn find(image: &Image, reports: &BTreeMap<NodeId, &LoadReport>) -> BTreeMap<
     exclusions
 }
 
-fn difference<'a>(own: &'a LoadReport, other: &LoadReport) -> Option<&'a BrokerSetting> {
-    own.settings
-        .iter()
-        .find(|ours| other.settings.iter().any(|it| it.name == ours.name && it.value != ours.value))
+/// Returns the first setting of `own` that has another value in `other`, as each of them reports it.
+pub fn difference<'a>(
+    own: &'a LoadReport,
+    other: &'a LoadReport,
+) -> Option<(&'a BrokerSetting, &'a BrokerSetting)> {
+    own.settings.iter().find_map(|ours| {
+        let theirs = other.settings.iter().find(|it| it.name == ours.name && it.value != ours.value)?;
+        Some((ours, theirs))
+    })
 }
 
 /// Finds the addresses that several brokers advertise. One that all have is deliberate, like `localhost` for local tools.

@@ -89,10 +89,9 @@ impl<'a> DifferingSetting<'a> {
     }
 
     fn find(reports: &BTreeMap<NodeId, &'a LoadReport>) -> Option<Self> {
-        let (&first, reference) = reports.first_key_value()?;
-        let mut all = reports.iter().flat_map(|(&node, it)| it.settings.iter().map(move |it| (node, it)));
-        all.find_map(|(node, own)| {
-            let other = reference.settings.iter().find(|it| it.name == own.name && it.value != own.value)?;
+        let (&first, &reference) = reports.first_key_value()?;
+        reports.iter().find_map(|(&node, &report)| {
+            let (own, other) = exclusions::difference(report, reference)?;
             Some(Self([(first, other), (node, own)]))
         })
     }
