@@ -19,12 +19,16 @@ impl Log {
     /// records takes its offsets if it can, because kafka-go reads a log that ends with an empty batch endlessly.
     fn close_last_gap(&mut self, now: Timestamp) -> Result<(), LogError> {
         let last = self.end_offset.plus(-1);
-        if last < self.start_offset || self.batch_at(last)?.is_some_and(|it| has_records(&it)) {
+        if last < self.start_offset {
+            return Ok(());
+        }
+        let header = self.batch_at(last)?;
+        if header.is_some_and(|it| has_records(&it)) {
             return Ok(());
         }
         let (from, batch) = match self.last_batch_ending_at(last)? {
             Some(replacement) => replacement,
-            None if self.batch_at(last)?.is_some() => return Ok(()),
+            None if header.is_some() => return Ok(()),
             None => (last, empty_batch(last, self.epoch_at(last).unwrap_or_default())),
         };
         self.truncate_to(from)?;

@@ -12,7 +12,7 @@ use model::{Offset, ProducerId};
 use records::batch::{BatchRef, EndMarker};
 
 use super::{Entry, Trash};
-use crate::segment::{BatchCursor, LOG_SUFFIX, ScanError, file_name, parse_name};
+use crate::segment::{BatchCursor, LOG_SUFFIX, ScanError, file_name};
 
 struct MarkerSearch {
     /// The offset of the next batch.
@@ -33,20 +33,13 @@ impl Trash {
         if open.is_empty() || !entry.reason.cause.advances_start() {
             return Ok(BTreeMap::new());
         }
-        let entries = self.start_entries(&entry.partition, entry.topic_id, entry.last_of_log.as_deref());
-        let mut segments = self.segments_of(&entries)?;
-        if let Some(live) = live.filter(|_| entry.precedes_log()) {
-            let files = self.disk().list(live)?;
-            let bases = files.iter().filter_map(|it| parse_name(&it.name, LOG_SUFFIX));
-            segments.extend(bases.map(|base| (base, live.to_owned())));
-        }
-        let first = segments.range(..=end).next_back().map_or(end, |(base, _)| *base);
+        let entries = self.related_entries(entry);
         let mut search = MarkerSearch { next: end, open, outcomes: BTreeMap::new() };
-        for (base, dir) in segments.range(first..) {
-            if search.open.is_empty() || *base > search.next {
+        for (base, dir) in self.segments_from((entry, live), &entries, end)? {
+            if search.open.is_empty() || base > search.next {
                 break;
             }
-            search.scan(self.disk(), &dir.join(file_name(*base, LOG_SUFFIX)))?;
+            search.scan(self.disk(), &dir.join(file_name(base, LOG_SUFFIX)))?;
         }
         // The remaining transactions were still open at the end of each entry that the search has reached.
         for later in entries.iter().filter(|it| (end..=search.next).contains(&it.end)) {

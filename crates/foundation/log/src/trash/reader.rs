@@ -15,7 +15,7 @@ use records::batch::{BatchHeader, BatchRef, EndMarker, patch, write_empty_batch}
 
 use super::restore::chain_start;
 use super::{Entry, Trash};
-use crate::segment::{BatchCursor, LOG_SUFFIX, file_name, parse_name};
+use crate::segment::{BatchCursor, LOG_SUFFIX, file_name};
 
 const NO_END: Offset = Offset::new(i64::MAX);
 
@@ -59,14 +59,7 @@ impl EntryReader {
         if start < chain_start(&entries, entry.end) {
             return Err(missing(start));
         }
-        let mut segments = trash.segments_of(&entries)?;
-        if let Some(live) = live.filter(|_| entry.precedes_log()) {
-            let files = trash.disk().list(live)?;
-            let bases = files.iter().filter_map(|it| parse_name(&it.name, LOG_SUFFIX));
-            segments.extend(bases.map(|base| (base, live.to_owned())));
-        }
-        let first = segments.range(..=start).next_back().map_or(start, |(base, _)| *base);
-        let segments = segments.split_off(&first);
+        let segments = trash.segments_from((&entry, live), &entries, start)?;
         let mut reader = Self {
             in_doubt: Vec::new(),
             size_bytes: 0,

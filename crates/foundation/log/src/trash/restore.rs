@@ -119,7 +119,7 @@ impl Trash {
         let first =
             segments.range(..=start.min(entry.start)).next_back().map_or(Offset::ZERO, |(base, _)| *base);
         let mut segments = segments.split_off(&first);
-        let shared = self.shared_segment(entry, live)?;
+        let shared = self.live_segments(entry, live)?.pop_first().filter(|(base, _)| *base < entry.end);
         segments.retain(|base, _| shared.is_none_or(|(shared, _)| shared != *base));
         segments.iter().try_for_each(|(base, dir)| link_segment(disk, dir, *base, to))?;
         let end =
@@ -138,16 +138,31 @@ impl Trash {
         disk.sync_dir(to)
     }
 
-    /// Returns the first segment of the log in `live`, if it has records of `entry`. After a restore, the trash may have
-    /// an older version of it, with aborted records that the log no longer knows.
-    fn shared_segment<'a>(
+    /// Returns the directory of each segment from the one with `start` on, in the `related` entries of `entry` and in the
+    /// log in `live`.
+    pub(super) fn segments_from(
+        &self,
+        (entry, live): (&Entry, Option<&Path>),
+        related: &[Entry],
+        start: Offset,
+    ) -> io::Result<BTreeMap<Offset, PathBuf>> {
+        let mut segments = self.segments_of(related)?;
+        segments
+            .extend(self.live_segments(entry, live)?.into_iter().map(|(base, dir)| (base, dir.to_owned())));
+        let first = segments.range(..=start).next_back().map_or(start, |(base, _)| *base);
+        Ok(segments.split_off(&first))
+    }
+
+    /// Returns the segments of the log in `live`, if it continues `entry`. They take precedence over those in the trash,
+    /// which after a restore may have older versions, with aborted records that the log no longer knows.
+    fn live_segments<'a>(
         &self,
         entry: &Entry,
         live: Option<&'a Path>,
-    ) -> io::Result<Option<(Offset, &'a Path)>> {
-        let Some(live) = live.filter(|_| entry.precedes_log()) else { return Ok(None) };
-        let base = self.disk().list(live)?.iter().find_map(|it| parse_name(&it.name, LOG_SUFFIX));
-        Ok(base.filter(|base| *base < entry.end).map(|base| (base, live)))
+    ) -> io::Result<BTreeMap<Offset, &'a Path>> {
+        let Some(live) = live.filter(|_| entry.precedes_log()) else { return Ok(BTreeMap::new()) };
+        let files = self.disk().list(live)?;
+        Ok(files.iter().filter_map(|it| parse_name(&it.name, LOG_SUFFIX)).map(|base| (base, live)).collect())
     }
 
     /// Returns the entries whose segments may form one log with those of `entry`, including itself.
