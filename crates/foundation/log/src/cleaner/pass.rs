@@ -218,14 +218,11 @@ impl CleanerPass {
     }
 
     fn write_step(&mut self, mut group: Box<SegmentGroup>) -> Result<CleanerStep, CleanerError> {
-        if group.reader.is_none() {
-            if group.segment == group.sources.end {
-                return self.finish_group(*group);
-            }
-            group.reader = Some(SegmentReader::open(&self.view, self.view.segments[group.segment])?);
+        if group.segment == group.sources.end {
+            return self.finish_group(*group);
         }
         let result = self.filter_step(&mut group);
-        let is_at_end = group.reader.as_ref().is_none_or(SegmentReader::is_at_end);
+        let is_at_end = group.reader.as_ref().is_some_and(SegmentReader::is_at_end);
         if is_at_end {
             group.reader = None;
             group.segment += 1;
@@ -236,7 +233,10 @@ impl CleanerPass {
     }
 
     fn filter_step(&mut self, group: &mut SegmentGroup) -> Result<u64, CleanerError> {
-        let reader = group.reader.as_mut().expect("the caller opened the reader");
+        let reader = match &mut group.reader {
+            Some(reader) => reader,
+            closed => closed.insert(SegmentReader::open(&self.view, self.view.segments[group.segment])?),
+        };
         let bytes = reader.next(self.limits.step_bytes)?.to_vec();
         let ends_group = group.segment == group.last && reader.is_at_end();
         let filter = BatchFilter {

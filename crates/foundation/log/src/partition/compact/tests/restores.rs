@@ -123,7 +123,11 @@ impl Scenario {
                     assert!(self.log.finish_swap(*cleaned, synced).expect("no fault"));
                 }
                 Ok(CleanerStep::Done(_)) => return assert!(self.log.end_cleaning(&pass)),
-                Err(CleanerError::SegmentDeleted(_)) => return pass.abort(),
+                Err(CleanerError::SegmentDeleted(_)) => {
+                    pass.abort();
+                    let files = self.log.disk.list(&self.log.dir).expect("no fault");
+                    return assert!(files.iter().all(|it| !it.name.contains(".cleaned")), "{files:?}");
+                }
                 Err(error) => panic!("{error}"),
             }
         }
