@@ -1,4 +1,4 @@
-//! Plans the restore of records that were removed from a topic: in place where they extend the log of a replica in the
+//! Plans the restore of records that were removed from a topic: in place where they extend the logs of most of the
 //! ISR, and otherwise into a new topic.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ pub fn plan_records(
                     related(index).iter().filter(|it| reach.is_some_and(|offset| it.end_offset > offset));
                 let local: Vec<_> =
                     entries.iter().filter(|it| !it.is_remote).chain(needed).copied().collect();
-                in_place(partition, &local, related(index))
+                in_place(partition, &local, related(index), &listing.unreachable)
             };
             let oldest = entries.iter().filter(|it| tiered::can_return(it)).min_by_key(|it| it.start_offset);
             let Some((plan, gaps)) =
@@ -51,7 +51,7 @@ pub fn plan_records(
             Some(plan)
         });
         let is_covered =
-            |entry: &&TrashEntry| restored.as_ref().is_some_and(|it| entry.end_offset > first_offset(it));
+            |entry: &&TrashEntry| restored.as_ref().is_some_and(|it| first_offset(it) <= entry.start_offset);
         left_out.extend((!entries.iter().all(is_covered)).then_some(*index));
         plan.partitions.extend(restored);
     }
@@ -78,7 +78,7 @@ fn in_place_warnings(left_out: &[i32], skipped: &[String]) -> Vec<String> {
     let mut warnings = Vec::new();
     if !left_out.is_empty() {
         warnings.push(format!(
-            "These partitions have records in the trash that do not fit in front of their logs: {}. Repeat this to \
+            "These partitions have records in the trash that cannot return in place: {}. Repeat this to \
              restore those into a new topic.",
             some_of(left_out)
         ));
@@ -289,9 +289,15 @@ fn into_new_topic(
         let recency = |it: &RestoredPartition| is_whole.then_some((it.leader_epoch, it.end_offset));
         candidates
             .sort_by_key(|it| (recency(it), content(it), it.end_offset - first_offset(it), it.leader_epoch));
+        let may_diverge = !is_whole
+            && !is_compacted
+            && !entries.iter().all(|it| advances_start(it) || tiered::can_return(it));
         let mut distinct: Vec<RestoredPartition> = Vec::new();
         for candidate in candidates.into_iter().rev() {
-            if !distinct.iter().any(|it| content(it) == content(&candidate) && covers(it, &candidate)) {
+            if !distinct
+                .iter()
+                .any(|it| content(it) == content(&candidate) && covers(it, &candidate, may_diverge))
+            {
                 distinct.push(candidate);
             }
         }
@@ -319,9 +325,11 @@ fn into_new_topic(
     Ok(plan)
 }
 
-/// Whether `log` has the offsets of `other`, and the same history. Truncated records may be of several histories.
-fn covers(log: &RestoredPartition, other: &RestoredPartition) -> bool {
-    let continues = other.end_offset < log.end_offset && other.leader_epoch < log.leader_epoch;
+/// Whether `log` has the offsets of `other`, and the same history. Only an equal leader epoch shows that for entries
+/// that `may_diverge`, such as truncated records.
+fn covers(log: &RestoredPartition, other: &RestoredPartition, may_diverge: bool) -> bool {
+    let continues =
+        !may_diverge && other.end_offset < log.end_offset && other.leader_epoch < log.leader_epoch;
     first_offset(log) <= first_offset(other)
         && other.end_offset <= log.end_offset
         && (other.leader_epoch == log.leader_epoch || continues)
@@ -397,24 +405,45 @@ fn select<'a>(
     Ok(entries)
 }
 
-/// Plans to extend the logs back to the oldest of the `selected` entries. `all` are those of any selection.
+/// Plans to extend the logs back to the oldest of the `selected` entries, as far as enough ISR members reach. `all` are
+/// the entries of any selection. The controller rejects a plan that needs an `unreachable` member.
 fn in_place(
     partition: &PartitionRegistration,
     selected: &[&TrashEntry],
     all: &[&TrashEntry],
+    unreachable: &[i32],
 ) -> Option<RestoredPartition> {
     let is_usable =
         |it: &&&TrashEntry| it.is_contiguous && partition.isr.contains(&NodeId::new(it.broker_id));
-    let oldest = selected.iter().filter(is_usable).min_by_key(|it| it.start_offset)?;
-    let start = oldest.start_offset;
-    let holders = all.iter().filter(is_usable).filter(|it| it.start_offset <= start).map(|it| it.broker_id);
-    let mut holders: Vec<i32> = holders.collect::<BTreeSet<_>>().into_iter().collect();
+    let holders_of = |start: i64| {
+        BTreeSet::from_iter(
+            all.iter().filter(is_usable).filter(|it| it.start_offset <= start).map(|it| it.broker_id),
+        )
+    };
+    let unknown = partition.isr.iter().filter(|it| unreachable.contains(&it.get())).count();
+    let starts = BTreeSet::from_iter(all.iter().filter(is_usable).map(|it| it.start_offset));
+    let reach =
+        starts.into_iter().find(|it| holders_of(*it).len() + unknown >= partition.restore_holders_min())?;
+    let oldest = selected
+        .iter()
+        .filter(is_usable)
+        .filter(|it| it.end_offset > reach)
+        .min_by_key(|it| it.start_offset)?;
+    let start = oldest.start_offset.max(reach);
+    let mut holders = Vec::from_iter(holders_of(start));
     holders.sort_by_key(|node| partition.leader.is_none_or(|leader| leader.get() != *node));
     let leader = *holders.first()?;
     let own =
         || all.iter().filter(move |it| it.broker_id == leader && it.is_contiguous && it.end_offset > start);
     let (end_offset, bytes) = (own().map(|it| it.end_offset).max()?, own().map(|it| it.bytes).sum());
-    Some(RestoredPartition { holders, end_offset, bytes, entry_id: String::new(), ..from_entry(oldest) })
+    Some(RestoredPartition {
+        holders,
+        start_offset: start,
+        end_offset,
+        bytes,
+        entry_id: String::new(),
+        ..from_entry(oldest)
+    })
 }
 
 /// Returns the plan for a new log of `entry`, and of the entries of its broker that lead up to it.

@@ -130,25 +130,36 @@ fn a_name_with_several_topics_selects_the_only_one_with_records() {
 }
 
 #[test]
-fn records_return_in_place_only_on_the_isr_members_that_have_all_of_them() {
+fn records_return_in_place_as_far_as_most_of_the_isr_has_them() {
     let check = |entries, query: TrashQuery, expected| {
         assert_eq!(describe(plan_records(&image(&[7], true), &listing(entries, &[]), &query)), expected);
     };
     let all = "1 followed-leader 0 9 0 contiguous;2 records-deleted 0 4 0 contiguous;2 records-deleted 4 9 0 contiguous";
     check(all, query(), "t [2, 1] 0..9");
     check(
-        "3 reassigned 0 9 0;2 expired 0 4 0 remote active;2 records-deleted 4 9 0 contiguous",
+        "3 reassigned 0 9 0;2 expired 0 4 0 remote active;2 records-deleted 4 9 0 contiguous;1 followed-leader 4 9 0 contiguous",
         query(),
-        "t [2] 4..9",
+        "t [2, 1] 4..9",
     );
     check("3 reassigned 0 9 0", query(), "t-restored [3] 0..9");
     check(all, TrashQuery { since: 2, ..query() }, "t [2, 1] 4..9");
     check(all, TrashQuery { target: "u".to_owned(), entry_id: "e2".to_owned(), ..query() }, "u [2] 0..9");
-    check("1 followed-leader 0 9 0 contiguous;2 records-deleted 4 9 0 contiguous", query(), "t [1] 0..9");
-    check("2 records-deleted 0 2 0;2 records-deleted 4 9 0 contiguous", query(), "t [2] 4..9!");
+    check("1 followed-leader 0 9 0 contiguous;2 records-deleted 4 9 0 contiguous", query(), "t [2, 1] 4..9!");
+    check(
+        "2 records-deleted 0 2 0;2 records-deleted 4 9 0 contiguous;1 followed-leader 4 9 0 contiguous",
+        query(),
+        "t [2, 1] 4..9!",
+    );
+    check("2 records-deleted 4 9 0 contiguous", query(), "t-restored [2] 4..9");
+    let undecided = listing("2 records-deleted 4 9 0 contiguous", &[1]);
+    assert_eq!(describe(plan_records(&image(&[7], true), &undecided, &query())), "t [2] 4..9!");
     check("3 followed-leader 0 9 0 contiguous", query(), "t-restored [3] 0..9");
     check("3 followed-leader 0 4 0 gap;3 followed-leader 4 9 0 contiguous", query(), "t-restored [3] 4..9!");
-    check("2 retention-changed 0 9 0 contiguous active", query(), "StillInEffect");
+    check(
+        "2 retention-changed 0 9 0 contiguous active;1 followed-leader 0 9 0 contiguous",
+        query(),
+        "StillInEffect",
+    );
 }
 
 #[test]
@@ -157,6 +168,7 @@ fn other_records_go_to_a_new_topic_unless_the_entries_are_ambiguous() {
         assert_eq!(describe(plan_records(&image(&[7], is_live), &listing(entries, &[]), &query())), expected);
     };
     check(true, "1 truncated 5 8 1;2 truncated 5 9 1;3 replaced 0 9 1", "t-restored [2] 5..9");
+    check(true, "1 truncated 5 7 1;2 truncated 5 9 2", "t-restored [2] 5..9!");
     check(true, "1 truncated 5 9 1;2 truncated 6 8 3", "t-restored [1] 5..9!");
     check(true, "1 truncated 5 9 1;2 records-deleted 0 3 1 contiguous", "SeveralCauses");
     check(true, "1 stray 0 9 1;2 stray 0 9 1 other", "SeveralTopics");
@@ -222,9 +234,9 @@ fn remote_segments_return_in_place_with_the_local_records_that_were_never_upload
     check("2 truncated 0 30 1 remote", query(), "t-restored [2] remote 0, local 30..30!");
     check("2 retention-changed 0 30 1 remote contiguous active", query(), "StillInEffect");
 
-    let parts = "2 records-deleted 0 20 1 remote gap;1 followed-leader 15 30 1 contiguous";
-    check(parts, query(), "t [1] remote 0, local 15..30");
-    check(parts, TrashQuery { entry_id: "e0".to_owned(), ..query() }, "t [1] remote 0, local 15..30");
+    let parts = "2 records-deleted 0 20 1 remote gap;1 followed-leader 15 30 1 contiguous;2 records-deleted 15 30 1 contiguous";
+    check(parts, query(), "t [2, 1] remote 0, local 15..30");
+    check(parts, TrashQuery { entry_id: "e0".to_owned(), ..query() }, "t [2, 1] remote 0, local 15..30");
     check("2 records-deleted 0 20 1 remote gap", query(), "t-restored [2] remote 0, local 20..20!");
     let late = "2 records-deleted 0 20 1 remote gap contiguous;2 records-deleted 15 30 1";
     check(late, query(), "t [2, 1] remote 0, local unchanged..20!");
@@ -234,8 +246,12 @@ fn remote_segments_return_in_place_with_the_local_records_that_were_never_upload
 #[test]
 fn a_restore_names_the_partitions_with_further_unconfirmed_records() {
     for (partition, end, is_named) in [(0, 5, false), (0, 9, true), (1, 5, true)] {
-        let mut listing =
-            listing(&format!("2 records-deleted 0 5 1 contiguous;1 unconfirmed 0 {end} 1"), &[]);
+        let mut listing = listing(
+            &format!(
+                "2 records-deleted 0 5 1 contiguous;1 unconfirmed 0 {end} 1;1 followed-leader 0 5 1 contiguous"
+            ),
+            &[],
+        );
         listing.entries[1].partition = partition;
         for target in ["", "u"] {
             let query = TrashQuery { target: target.to_owned(), ..query() };
@@ -249,7 +265,9 @@ fn a_restore_names_the_partitions_with_further_unconfirmed_records() {
 fn a_restore_names_a_compaction_entry_with_the_same_offsets() {
     for (start, target, is_named) in [(4, "", true), (4, "u", true), (5, "", false)] {
         let query = TrashQuery { cause: "records-deleted".to_owned(), target: target.to_owned(), ..query() };
-        let entries = format!("2 records-deleted 0 5 1 contiguous;2 compaction-changed {start} 9 1");
+        let entries = format!(
+            "2 records-deleted 0 5 1 contiguous;2 compaction-changed {start} 9 1;1 followed-leader 0 5 1 contiguous"
+        );
         let plan = plan_records(&image(&[7], true), &listing(&entries, &[]), &query).expect("a plan");
         assert_eq!(plan.warnings.iter().any(|it| it.contains("--cause compaction-changed")), is_named);
     }
@@ -268,7 +286,11 @@ fn a_restore_in_place_names_and_counts_each_gap() {
         "2 records-deleted 0 20 1 remote gap contiguous;2 records-deleted 30 40 1 remote gap contiguous";
     for (local, named, count) in [
         ("", "0 (offsets 5 to 7, offsets 20 to 29, offsets 40 to 49)", 13),
-        ("2 records-deleted 15 50 1 contiguous", "0 (offsets 5 to 7)", 3),
+        (
+            "2 records-deleted 15 50 1 contiguous;1 followed-leader 15 50 1 contiguous",
+            "0 (offsets 5 to 7)",
+            3,
+        ),
     ] {
         let mut listing = listing(&format!("{remote};{local}"), &[]);
         for (index, start, end) in [(0, 5, 8), (0, 20, 30), (1, 40, 50)] {

@@ -133,6 +133,12 @@ impl PartitionRegistration {
         self.rare.as_ref()?.restore.as_ref()
     }
 
+    /// Returns the number of ISR members that must have the records for a restore in place. The others discard their logs
+    /// and copy them again, and one lost disk must not lose live records meanwhile.
+    pub fn restore_holders_min(&self) -> usize {
+        self.isr.len() / 2 + 1
+    }
+
     /// Returns the balancer's last move, which may have ended.
     pub fn balancer_move(&self) -> Option<&BalancerMove> {
         self.rare.as_ref()?.balancer_move.as_ref()

@@ -1,4 +1,4 @@
-//! A topic that is restored while all brokers with its records are down, or while a copy is damaged.
+//! Restores while brokers with the records are down, or while copies are missing or damaged.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use client::trash::await_serving;
 use config::ClientSecurity;
 use disk::Disk;
 use private_rpc::diagnosis::TrashQuery;
-use private_rpc::operations::{PurgeTrash, RestoreTopic};
+use private_rpc::operations::{PurgeTrash, RestoreRecords, RestoreTopic};
 
 use crate::restored_offsets::{delete, restore};
 use crate::support::records::{self, batch, create_on, fetch, offset_at, produce, wait_for_isr};
@@ -162,4 +162,27 @@ fn a_broker_that_missed_a_restore_retains_its_copy_for_the_last_deletion() {
             cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn live_records_survive_the_loss_of_the_only_broker_with_restored_ones() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 3).await;
+        let (client, leader) = (cluster.client(1).await, cluster.client(2).await);
+        create_on(&client, "t", &[2], &[]).await;
+        wait_for_isr(&leader, "t", "2 [2]").await;
+        assert_eq!(produce(&leader, "t", -1, batch(&["deleted"], None)).await, Ok(0));
+        assert_eq!(produce(&leader, "t", -1, batch(&["live"], None)).await, Ok(1));
+        assert_eq!(records::delete_records(&leader, "t", 1, 5_000).await, "low 1");
+        records::reassign(&client, "t", &[2, 1, 3]).await;
+        wait_for_isr(&client, "t", "2 [1, 2, 3]").await;
+        let query = TrashQuery { topic: "t".to_owned(), ..TrashQuery::default() };
+        assert_eq!(client.invoke(RestoreRecords { query }).await.expect("a plan").target, "t-restored");
+        cluster.kill_for_restart(2);
+        wait_for_isr(&client, "t", "1 [1, 3]").await;
+        let (_, id) = records::leader(&client, "t").await;
+        let fetched = fetch(&client, id, 1, 1_000).await;
+        assert!(fetched.starts_with("@1 live"), "{fetched}");
+        cluster.stop_all().await;
+    });
 }

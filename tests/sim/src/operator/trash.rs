@@ -54,7 +54,7 @@ impl TrashCase {
 
     /// Returns the name for a restore that cannot use the old one.
     fn other_name(&self) -> String {
-        format!("{}-restored", self.name)
+        format!("{}-returned", self.name)
     }
 }
 
@@ -174,17 +174,26 @@ impl Operator<'_> {
         self.restore_in_place(case).await?;
         self.pause(500, 1_000).await;
         self.await_healthy().await?;
+        // Faults may have left the records on too few replicas for a restore in place.
+        if self.is_restore_due(case) {
+            return self.restore_to_new_topic(case).await;
+        }
         self.check_restored(case, &case.name.clone()).await
+    }
+
+    /// Whether records were removed that no restore in place has covered.
+    fn is_restore_due(&self, case: &TrashCase) -> bool {
+        let restored = self.restored_starts(case.id);
+        (0..case.plan.partitions).any(|index| {
+            let start = case.application.history.acked_range(index).start;
+            self.is_trimmed(case, index) && restored.get(&index).is_none_or(|it| *it > start)
+        })
     }
 
     /// Restores the records, unless an earlier restore has covered all that were removed.
     async fn restore_in_place(&mut self, case: &mut TrashCase) -> Step {
         let (id, before) = (case.id, self.restored_starts(case.id));
-        let is_due = |index: i32| {
-            let start = case.application.history.acked_range(index).start;
-            self.is_trimmed(case, index) && before.get(&index).is_none_or(|restored| *restored > start)
-        };
-        if (0..case.plan.partitions).any(is_due) {
+        if self.is_restore_due(case) {
             let is_restored =
                 |this: &Self| this.restored_starts(id).iter().any(|it| before.get(it.0) != Some(it.1));
             self.request_until(case, |query| RestoreRecords { query }, case.query(), is_restored).await?;
@@ -341,6 +350,12 @@ impl Operator<'_> {
                 let response = self.request_trash(request(query.clone())).await;
                 match response.map(|it| it.map(drop)) {
                     Some(Ok(())) => return Ok(()),
+                    // An earlier request has already fallen back to a new topic.
+                    Some(Err(OperationError::Failed(ErrorCode::TopicAlreadyExists, _)))
+                        if query.target.is_empty() =>
+                    {
+                        return Ok(());
+                    }
                     // After a power loss, there are also entries of the recovery. The message lists the causes.
                     Some(Err(OperationError::Failed(ErrorCode::InvalidRequest, message))) => {
                         let mut causes = TrashCause::ALL.into_iter().filter(|it| it.advances_start());

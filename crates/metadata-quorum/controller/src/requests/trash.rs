@@ -150,6 +150,9 @@ fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec
         let isr: Vec<NodeId> = holders
             .filter(|it| partition.leader.is_some() && partition.isr.contains(it) && can_lead(it))
             .collect();
+        if isr.len() < partition.restore_holders_min() {
+            return None;
+        }
         let isr = if is_planted!(UnrestoredFollowerInSync) { partition.isr.to_vec() } else { isr };
         let cleared = |list: &[NodeId]| (!list.is_empty()).then(Vec::new);
         Some(MetadataRecord::from(PartitionChangeRecord {
@@ -168,8 +171,9 @@ fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec
             ..PartitionChangeRecord::default()
         }))
     };
-    let changed =
-        || ApiError::new(ErrorCode::LeaderNotAvailable, "A partition changed during the restore. Try again.");
+    let message =
+        "Too few ISR members with the records are available. Try again, or restore into a new topic (--as).";
+    let changed = || ApiError::new(ErrorCode::LeaderNotAvailable, message);
     plan.partitions.iter().map(|it| change(it).ok_or_else(changed)).collect()
 }
 

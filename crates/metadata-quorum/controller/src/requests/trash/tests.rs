@@ -133,7 +133,8 @@ fn a_restore_in_place_leaves_only_the_holders_eligible_to_lead() {
     let mut cluster = cluster(CLUSTER);
     let in_place = |holders| RestorePlan { is_in_place: true, ..plan("t", &[holders]) };
     assert_eq!(restore(&mut cluster, in_place("3")), ErrorCode::LeaderNotAvailable.to_string());
-    assert_eq!(restore(&mut cluster, in_place("3,2")), "t-0 leader=2 isr=2 elr=");
+    assert_eq!(restore(&mut cluster, in_place("3,2")), ErrorCode::LeaderNotAvailable.to_string());
+    assert_eq!(restore(&mut cluster, in_place("3,2,1")), "t-0 leader=2 isr=2,1 elr=");
     let partition = cluster.image.partition(topic_id("t"), PartitionIndex::new(0)).expect("it exists");
     assert_eq!(partition.restore().map(|it| it.leader_epoch), Some(partition.leader_epoch.get()));
 }
