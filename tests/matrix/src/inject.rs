@@ -84,7 +84,8 @@ fn order(fault: Fault, segments: &mut [Segment]) {
 fn targets(fault: Fault, batches: &[Batch]) -> Vec<&[Batch]> {
     use Fault as F;
     match fault {
-        F::OldestMissing | F::MiddleMissing | F::LastMissing => vec![batches],
+        // Reads fail for a whole page of 4 KiB, and these segments are smaller.
+        F::OldestMissing | F::MiddleMissing | F::LastMissing | F::ReadError => vec![batches],
         F::OldestTruncated | F::MiddleTruncated | F::LastTruncated => vec![&batches[batches.len() / 2..]],
         F::ZeroedBlock => batches[1..].chunks_exact(2).collect(),
         _ => batches[1..].chunks(1).collect(),

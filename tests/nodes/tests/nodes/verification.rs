@@ -24,7 +24,7 @@ const SECOND_SEGMENT: &str = "/data/t-0/00000000000000000001.log";
 
 /// Returns a cluster in which node 2 leads `t`, which has three segments with one record each.
 async fn start(replicas: &[i32], config: &'static str) -> (Cluster, WireUuid) {
-    let cluster = Cluster::start_configured(1, 3, config).await;
+    let cluster = Cluster::start_configured(1, replicas.iter().copied().fold(3, i32::max), config).await;
     let client = cluster.client(2).await;
     create_on(&client, "t", replicas, &[("internal.segment.bytes", "100"), ("retention.ms", "-1")]).await;
     wait_for_isr(&client, "t", &format!("2 {replicas:?}")).await;

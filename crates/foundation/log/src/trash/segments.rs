@@ -15,6 +15,7 @@ use removal::{Disposal, Proposal};
 
 use super::remove::Clearance;
 use super::{Entry, Reason, Trash, of_partition};
+use crate::damage::DamageCause;
 use crate::epochs::LeaderEpochCache;
 use crate::salvage::find_intact_batch;
 use crate::segment::{
@@ -413,7 +414,8 @@ fn link_segments<'a>(
         if !disk.exists(&segment.path(to))? {
             bytes += u64::from(segment.size);
         }
-        link_segment(disk, dir, segment.base_offset, to)?;
+        let is_unreadable = segment.damage.iter().any(|it| it.cause == DamageCause::Unreadable);
+        link_files(disk, dir, segment.base_offset, to, is_unreadable)?;
     }
     Ok(bytes)
 }
@@ -421,6 +423,10 @@ fn link_segments<'a>(
 /// Links the files of one segment, and the producer snapshot at its start, into `to`. The `.log` file comes last, so
 /// that it never lacks its transaction index.
 pub(super) fn link_segment(disk: &dyn Disk, dir: &Path, base: Offset, to: &Path) -> io::Result<()> {
+    link_files(disk, dir, base, to, false)
+}
+
+fn link_files(disk: &dyn Disk, dir: &Path, base: Offset, to: &Path, is_unreadable: bool) -> io::Result<()> {
     for suffix in SEGMENT_SUFFIXES.into_iter().chain([SNAPSHOT_SUFFIX]).rev() {
         let name = file_name(base, suffix);
         if disk.exists(&dir.join(&name))? {
@@ -428,7 +434,13 @@ pub(super) fn link_segment(disk: &dyn Disk, dir: &Path, base: Offset, to: &Path)
                 // Nothing would notice that a power loss has shortened it.
                 disk.open(&dir.join(&name), OpenMode::WriteExisting)?.sync()?;
             }
-            disk.link(&dir.join(&name), &to.join(&name))?;
+            match disk.link(&dir.join(&name), &to.join(&name)) {
+                // Without hard links the file is copied, which fails at its damage.
+                Err(error) if is_unreadable && suffix == LOG_SUFFIX && !disk::is_temporary(&error) => {
+                    disk::copy_readable(disk, &dir.join(&name), &to.join(&name))?;
+                }
+                linked => linked?,
+            }
         }
     }
     Ok(())
