@@ -3,7 +3,7 @@
 //! Names and sizes are enough for that. A segment is verified only if it differs, or if recovery finds a bad batch among
 //! those that are known to have been complete.
 
-use disk::DirEntry;
+use disk::{DirEntry, OpenMode};
 use model::Offset;
 
 use super::{RecoveryParams, RecoveryReport, SegmentCorruption};
@@ -14,9 +14,13 @@ use crate::manifest::LogManifest;
 use crate::partition::Log;
 use crate::partition::listing::ignore_temporary;
 use crate::repair::STAGED_SUFFIX;
-use crate::segment::{LOG_SUFFIX, LogSegment, parse_name};
+use crate::segment::{INDEX_SUFFIX, LOG_SUFFIX, LogSegment, file_name, parse_name};
 use crate::summary::SummaryCheck;
 use crate::trash::remove;
+
+/// A smaller offset index is not examined for preallocation. Kafka's default is 10 MiB.
+const PREALLOCATED_BYTES_MIN: u64 = 64 << 10;
+const INDEX_ENTRY_BYTES: u64 = 8;
 
 impl Log {
     /// Reads the manifest, and completes or discards an interrupted repair. Returns the resulting directory listing.
@@ -52,6 +56,7 @@ impl Log {
                 self.manifest.list(prefix.summary);
             }
         }
+        self.withdraw_after_kafka(&entries)?;
         let swap = self.manifest.contents.replacement.as_ref();
         let is_abandoned = |base| swap.is_none_or(|it| !it.staged.contains(&base));
         let abandoned: Vec<_> = entries
@@ -69,6 +74,40 @@ impl Log {
             disk.list(&self.dir)
         });
         completed.map_err(LogError::io("complete the repair of", &self.dir))
+    }
+
+    /// Withdraws all segments if Kafka has loaded the log, and was killed before it [marked the directory](crate::prefixes).
+    /// Kafka preallocates the active segment's offset index when it loads a log, and trims it when it closes the log.
+    fn withdraw_after_kafka(&mut self, entries: &[DirEntry]) -> Result<(), LogError> {
+        let last = entries.iter().filter_map(|it| parse_name(&it.name, LOG_SUFFIX)).max();
+        // A log that never rolled was not compacted, and costs no IO.
+        let Some(base) = last.filter(|it| *it > Offset::ZERO && self.manifest.contents.end() > Offset::ZERO)
+        else {
+            return Ok(());
+        };
+        let path = self.dir.join(file_name(base, INDEX_SUFFIX));
+        let len = self.disk.file_len(&path).unwrap_or(0);
+        // A power loss can leave zeros too, but not more entries than the segment needs.
+        if len < PREALLOCATED_BYTES_MIN
+            || len / INDEX_ENTRY_BYTES
+                <= u64::from(self.load_segment(base)?.size / self.config.index_interval_bytes.max(1))
+        {
+            return Ok(());
+        }
+        let index = self.disk.open(&path, OpenMode::WriteExisting).map_err(LogError::io("open", &path))?;
+        let mut entry = u64::MAX.to_be_bytes();
+        if index.read_at(&mut entry, len - INDEX_ENTRY_BYTES).is_err() || u64::from_be_bytes(entry) != 0 {
+            return Ok(());
+        }
+        self.withdraw(|manifest| {
+            manifest.segments.clear();
+            manifest.damage.clear();
+            manifest.replacement = None;
+        })?;
+        // Recovery rebuilds the index.
+        ignore_temporary(
+            index.truncate(0).and_then(|()| index.sync()).map_err(LogError::io("truncate", &path)),
+        )
     }
 
     /// Returns the segments in `entries` and those that the manifest requires, in order.

@@ -345,6 +345,20 @@ fn manifests_are_discarded_once_after_an_earlier_release_has_registered() {
 }
 
 #[test]
+fn a_manifest_is_discarded_once_after_a_killed_kafka_has_loaded_the_log() {
+    let disk = MemDisk::new();
+    let log = filled(&disk, SEGMENT_BYTES);
+    let index = disk.open(&path(30).with_extension("index"), OpenMode::ReadWrite).expect("no fault");
+    index.truncate(1 << 20).expect("no fault");
+    // Its cleaner has merged two segments.
+    disk.remove_file(&path(10)).expect("exists");
+    let mut log = restart(&log, checkpoint(&log));
+    assert_eq!(verify(&mut log), []);
+    disk.remove_file(&path(20)).expect("exists");
+    assert_eq!(damage(&restart(&log, checkpoint(&log))), [(20, 30)]);
+}
+
+#[test]
 fn a_batch_in_a_record_value_is_not_taken_for_one_of_the_log() {
     let disk = MemDisk::new();
     let mut log = new_log(&disk, 1 << 20);
