@@ -1,6 +1,7 @@
 //! A Kafka broker registers with Kastle's controllers and replicates to and from Kastle brokers.
 
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -105,6 +106,22 @@ fn kafka_broker_loads_a_snapshot_and_survives_a_controller_failover() {
     mixed.cluster.node(controller).kill().expect("the process runs");
     let others: Vec<i32> = (1..=3).filter(|&id| id != controller).collect();
     mixed.fill("after", &format!("10:{}:{}", others[0], others[1]), &others);
+}
+
+#[test]
+#[ignore = "needs Java and Kafka's jars (cargo run -p kastle-needs); run with --include-ignored"]
+fn kafka_broker_is_the_source_of_a_repair() {
+    let kafka = Kafka::find().expect("Kafka's jars, and Java");
+    let spec = ClusterSpec::new(3).with("log.scrub.interval.ms=1000");
+    let mixed = Brokers::start(kafka, Cluster::start(spec).expect("three nodes"));
+    for (name, replicas) in [("ours", "1:10"), ("theirs", "10:1")] {
+        mixed.fill(name, replicas, &[1]);
+        let segment = Path::new(&format!("{name}-0")).join("00000000000000000000.log");
+        let damaged = mixed.cluster.data_dir(1).join(&segment);
+        let file = fs::File::options().write(true).open(&damaged).expect("it exists");
+        file.write_all_at(b"fault", 62).expect("no other fault");
+        wait_until_identical(&mixed.data().join(&segment), &damaged);
+    }
 }
 
 /// Writes metadata until the first segment of the metadata log is deleted. Returns the new log start offset.

@@ -3,6 +3,7 @@
 //! ```text
 //!   segments   runs the log's verifier over a range; all the others use it
 //!   gaps       queries other replicas about a gap that no manifest explains
+//!   peer_fetch reads a replica on Kafka or release 0.4
 //!   monitor    verifies the ranges at which a read failed, and follows changes of damage
 //!   moves      verifies the logs that a move copies or relies on
 //!   scrub      verifies all logs slowly
@@ -14,6 +15,7 @@ mod compare;
 mod gaps;
 pub mod monitor;
 pub mod moves;
+pub mod peer_fetch;
 pub mod requested;
 pub mod scrub;
 mod segments;

@@ -4,6 +4,7 @@
 //! VERSION CRC32C_OF_THE_OTHER_LINES
 //! log GENERATION COMPACTED_END
 //! start OFFSET CAUSE
+//! deleted END
 //! segment BASE END SIZE MAX_TIMESTAMP DIGEST GAPS_END IS_CLOSED
 //! damage SEGMENT START END FIRST_BYTE END_BYTE CAUSE UNSTABLE_FROM
 //! lost START END
@@ -38,6 +39,8 @@ pub(crate) struct LogManifest {
     pub compacted_end: Offset,
     /// The log start offset and its cause, unless it advanced routinely.
     pub start: Option<(Offset, TrashCause)>,
+    /// The end of the segments that were deleted on purpose. After a crash, the checkpoints may start below it.
+    pub deleted_end: Option<Offset>,
     /// The synced part of each listed segment, by base offset.
     pub segments: BTreeMap<Offset, SegmentSummary>,
     /// An open log has the current damage in its segments.
@@ -108,6 +111,7 @@ impl LogManifest {
         match fields.word()? {
             "log" => (self.generation, self.compacted_end) = (fields.parse()?, fields.offset()?),
             "start" => self.start = fields.offset().zip(TrashCause::from_name(fields.word()?)),
+            "deleted" => self.deleted_end = fields.offset(),
             "segment" => {
                 let summary = SegmentSummary::parse(&mut fields)?;
                 self.segments.insert(summary.base, summary);
@@ -134,6 +138,7 @@ impl LogManifest {
     fn encode(&self) -> String {
         let mut text = format!("log {} {}\n", self.generation, self.compacted_end);
         text.extend(self.start.map(|(offset, cause)| format!("start {offset} {}\n", cause.name())));
+        text.extend(self.deleted_end.map(|it| format!("deleted {it}\n")));
         text.extend(self.segments.values().map(|it| format!("segment {it}\n")));
         text.extend(self.damage.iter().map(|Damage { offsets, segment, cause, span, unstable_from }| {
             let (Range { start, end }, unstable) = (offsets, unstable_from.map_or(-1, Offset::get));

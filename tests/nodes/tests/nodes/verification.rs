@@ -9,10 +9,11 @@ use client::replicas::VerifyReport;
 use config::ClientSecurity;
 use disk::{Disk, OpenMode, read_file};
 use log::integrity::MANIFEST_FILE;
+use model::{Offset, PartitionIndex};
 use private_rpc::diagnosis::fault_kind;
 use private_rpc::operations::DescribeNode;
 use tokio::time::sleep;
-use wire::messages::WireUuid;
+use wire::messages::{WireUuid, from_wire_uuid};
 
 use crate::support::records::{
     batch, create_on, delete_records, fetch, leader, leader_and_isr, produce, reassign, wait_for_isr,
@@ -121,6 +122,29 @@ fn a_gap_without_a_manifest_is_no_damage_if_no_replica_has_its_records() {
         }
         let report = verify(&cluster).await;
         assert!(report.damage.is_empty(), "{report:?}");
+    });
+}
+
+#[test]
+fn a_gap_without_a_manifest_is_neither_accepted_nor_copied_while_a_replica_is_down() {
+    run(async {
+        let (mut cluster, id) = start(&[2, 3], "log.scrub.interval.ms=1000\n").await;
+        cluster.stop(3).await;
+        cluster.stop(2).await;
+        for path in [Path::new(SECOND_SEGMENT), &Path::new(LOG).join(MANIFEST_FILE)] {
+            cluster.disk(2).remove_file(path).expect("it exists");
+        }
+        cluster.boot(2).await;
+        sleep(Duration::from_secs(30)).await;
+        assert!(faults(&cluster, 2).await.is_empty());
+        reassign(&cluster.client(1).await, "t", &[2, 3, 1]).await;
+        sleep(Duration::from_secs(30)).await;
+        cluster.boot(3).await;
+        sleep(Duration::from_secs(60)).await;
+        let key = (from_wire_uuid(id), PartitionIndex::new(0));
+        let read =
+            |node| cluster.node(node).read_log(key, Offset::new(1), Offset::new(3), 1).expect("no damage");
+        assert_eq!([read(1), read(2)], [read(3), read(3)]);
     });
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use log::integrity::Integrity;
 use tokio::time::{Instant, sleep};
 
+use crate::integrity::gaps::resolve_missing_starts;
 use crate::integrity::segments::{recreate_missing_dir, verify};
 use crate::partitions::partition::{Partition, PartitionKey};
 use crate::partitions::plane::PlaneState;
@@ -23,7 +24,14 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Runs until the node stops.
 pub async fn run(plane: Arc<PlaneState>) {
-    let working = async { tokio::join!(verify_suspects(&plane), poll_damaged(&plane), sweep(&plane)) };
+    let working = async {
+        tokio::join!(
+            verify_suspects(&plane),
+            poll_damaged(&plane),
+            sweep(&plane),
+            resolve_missing_starts(&plane)
+        )
+    };
     plane.stop.run_until_cancelled(Box::pin(working)).await;
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The logs take turns segment by segment, so that a large one does not delay the others.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use crate::integrity::gaps;
 use crate::integrity::segments::RangeVerification;
 use crate::partitions::durability;
 use crate::partitions::integrity::WHOLE_LOG;
@@ -109,6 +111,9 @@ impl VerificationTask {
         let mut verification =
             RangeVerification::new(&self.plane, &self.partition, *next..WHOLE_LOG.end, true);
         while self.verify_segment(&mut verification).await.map_err(|error| error.to_string())? {
+            if let Some(gap) = verification.undecided_gap.take() {
+                return Err(Box::pin(self.await_decision(gap)).await);
+            }
             *next = verification.remaining.start;
             self.update(|it| (it.next, it.error) = (it.next.and(Some(*next)), None));
         }
@@ -122,6 +127,20 @@ impl VerificationTask {
         synced.map_err(|error| format!("cannot sync the log: {error}"))?;
         self.update(|it| it.is_done = true);
         Ok(())
+    }
+
+    /// Waits until a gap can be decided, because in a copy it would pass for compaction. Returns the reason for the wait.
+    async fn await_decision(&self, gap: Range<Offset>) -> String {
+        let reason = format!(
+            "offsets {} to {} are missing, and a replica that may have them is unavailable or not upgraded",
+            gap.start,
+            gap.end.plus(-1)
+        );
+        self.update(|it| it.error = Some(reason.clone()));
+        while self.is_hosted() && gaps::is_damage(&self.plane, &self.partition, gap.clone()).await.is_none() {
+            sleep(RETRY_BACKOFF).await;
+        }
+        reason
     }
 
     /// Returns false if no segment was left.

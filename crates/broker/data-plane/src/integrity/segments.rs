@@ -25,6 +25,8 @@ pub(super) struct RangeVerification {
     pub remaining: Range<Offset>,
     /// The verifier of a partly read segment.
     pub verifier: Option<Box<Verifier>>,
+    /// The last [gap](gaps) that stayed undecided. Its segment remains unverified.
+    pub undecided_gap: Option<Range<Offset>>,
     bypasses_cache: bool,
     attempts: usize,
 }
@@ -81,7 +83,15 @@ impl RangeVerification {
         bypasses_cache: bool,
     ) -> Self {
         let (plane, partition) = (plane.clone(), partition.clone());
-        Self { plane, partition, remaining: offsets, verifier: None, bypasses_cache, attempts: 0 }
+        Self {
+            plane,
+            partition,
+            remaining: offsets,
+            verifier: None,
+            undecided_gap: None,
+            bypasses_cache,
+            attempts: 0,
+        }
     }
 
     /// Verifies some batches, and returns their size. Returns `None` after the last segment.
@@ -105,18 +115,38 @@ impl RangeVerification {
             read => read?,
         };
         plane.integrity.stats().verified_bytes += bytes;
-        if let Some(gap) = verifier.gap()
-            && !Box::pin(gaps::is_damage(&plane, &partition, gap)).await
-        {
-            verifier.allow_gap();
-        }
+        let is_decided = Box::pin(self.decide_gap(&mut verifier)).await;
         let end = verifier.offsets().end;
         if !verifier.is_done() {
             self.verifier = Some(verifier);
-        } else if blocking.run(move || finish(&plane, &partition, *verifier)).await? != VerifyOutcome::Stale {
+        } else if !(is_decided || verifier.has_found_damage())
+            || blocking.run(move || finish(&plane, &partition, *verifier)).await? != VerifyOutcome::Stale
+        {
             (self.remaining.start, self.attempts) = (end, 0);
         }
         Ok(Some(bytes))
+    }
+
+    /// Removes a gap from the result unless it is damage. Returns false if it stays undecided.
+    async fn decide_gap(&mut self, verifier: &mut Verifier) -> bool {
+        let Some(gap) = verifier.gap() else { return true };
+        let is_damage = gaps::is_damage(&self.plane, &self.partition, gap.clone()).await;
+        let (partition, from, end) = (&self.partition.name, gap.start, gap.end);
+        match is_damage {
+            Some(true) => return true,
+            Some(false) => {
+                tracing::warn!(%partition, %from, %end, "a log lacks offsets that no replica has; assuming that the topic was once compacted");
+            }
+            None => {
+                tracing::warn!(
+                    %partition, %from, %end,
+                    "a log lacks offsets that another replica may have; run `kastle replicas verify` when all are available and upgraded"
+                );
+                self.undecided_gap = Some(gap);
+            }
+        }
+        verifier.allow_gap();
+        is_damage.is_some()
     }
 
     fn begin(&mut self) -> Result<Option<Box<Verifier>>, LogError> {

@@ -11,7 +11,8 @@ use removal::{Proposal, Reason};
 use replica::repair::{DamagedSegment, OffsetSet, RepairMethod, RepairPlan};
 
 use super::local::{LocalReplica, OFFLINE, STOPPING};
-use super::sources::{READ_BYTES, Sources};
+use super::sources::Sources;
+use crate::integrity::peer_fetch::READ_BYTES;
 
 /// The reason why an attempt has changed nothing.
 pub enum AttemptError {

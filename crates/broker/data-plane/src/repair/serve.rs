@@ -8,8 +8,8 @@ use model::{ErrorCode, Offset, PartitionIndex};
 use private_rpc::operations::{ReadForRepair, Rejection, RepairSourceRead};
 
 use super::local::{LocalReplica, OFFLINE, source_state};
-use super::sources::READ_BYTES;
 use crate::DataPlane;
+use crate::integrity::peer_fetch::READ_BYTES;
 
 impl DataPlane {
     /// Handles the operation. After a failed read, the replica verifies that segment.

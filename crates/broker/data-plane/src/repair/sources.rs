@@ -12,34 +12,25 @@ use bytes::Bytes;
 use cluster_link::{BrokerConnections, call_node};
 use futures_util::future::join_all;
 use metadata::Image;
-use model::{ErrorCode, NodeId, Offset};
+use model::{NodeId, Offset};
 use net::Connection;
 use private_rpc::operations::{ReadForRepair, RepairRange};
-use records::batch::Batches;
 use replica::repair::{CopyState, PlannedRead, RepairSource, SourceId};
 use tiering::names::SegmentId;
 use tiering::{Manifest, RemoteSegmentIndex};
 use tokio::time::timeout;
 use wire::api::ListenerKind;
-use wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use wire::messages::{BrokerId, FetchRequest, ResponseKind, topic};
 
 use super::local::copy_state;
+use crate::integrity::peer_fetch::{FetchedBatches, READ_TIMEOUT, fetch, valid_prefix};
 use crate::maintenance::remote::location;
 use crate::partitions::partition::PartitionKey;
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::PartitionObjects;
 
-/// The size of one read, unless its first batch is larger.
-pub const READ_BYTES: usize = 1 << 20;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
-const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout of a read for which the source verifies a whole segment.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(180);
-/// The last version with topic names, which every supported release has.
-const FETCH_VERSION: i16 = 12;
-/// Kafka serves this replica ID in any role, and does not take it for a follower.
-const DEBUGGING_REPLICA_ID: i32 = -2;
 
 /// The copies of one partition.
 pub struct Sources {
@@ -64,9 +55,6 @@ struct RemoteReader {
     /// The index of the last segment that was read.
     index: Option<(SegmentId, RemoteSegmentIndex)>,
 }
-
-/// Whole batches, and the offset up to which they are complete.
-type FetchedBatches = (Bytes, Offset);
 
 pub fn connections(plane: &PlaneState) -> BrokerConnections {
     let options = &plane.options;
@@ -239,45 +227,6 @@ async fn query_remote(
 
 fn request((topic_id, index): PartitionKey, offsets: &Range<Offset>, verifies: bool) -> ReadForRepair {
     ReadForRepair { topic_id, partition: index.get(), offsets: RepairRange::new(offsets), verifies }
-}
-
-async fn fetch(
-    connection: &Connection,
-    name: &str,
-    key: PartitionKey,
-    start: Offset,
-) -> Result<FetchedBatches, String> {
-    let partition = FetchPartition::default()
-        .with_partition(key.1.get())
-        .with_current_leader_epoch(-1)
-        .with_fetch_offset(start.get())
-        .with_partition_max_bytes(READ_BYTES as i32);
-    let request = FetchRequest::default()
-        .with_replica_id(BrokerId(DEBUGGING_REPLICA_ID))
-        .with_min_bytes(1)
-        .with_max_wait_ms(500)
-        .with_max_bytes(READ_BYTES as i32)
-        .with_session_epoch(-1)
-        .with_topics(vec![FetchTopic::default().with_topic(topic(name)).with_partitions(vec![partition])]);
-    let ResponseKind::Fetch(response) =
-        Box::pin(connection.send(FETCH_VERSION, request, READ_TIMEOUT)).await.map_err(text)?
-    else {
-        return Err("unexpected response type".to_owned());
-    };
-    let data = response.responses.into_iter().flat_map(|it| it.partitions).next().unwrap_or_default();
-    match ErrorCode::from_code(data.error_code) {
-        ErrorCode::None => Ok(valid_prefix(&data.records.unwrap_or_default(), Offset::new(i64::MAX))),
-        code => Err(text(code)),
-    }
-}
-
-/// Returns the leading batches that are whole, have a valid CRC, and are below `limit`.
-fn valid_prefix(bytes: &Bytes, limit: Offset) -> FetchedBatches {
-    let (len, end) = Batches::new(bytes)
-        .map_while(Result::ok)
-        .take_while(|it| it.check_crc().is_ok() && it.header.next_offset() <= limit)
-        .fold((0, Offset::ZERO), |(len, _), it| (len + it.header.size_bytes, it.header.next_offset()));
-    (bytes.slice(..len), end)
 }
 
 async fn within<T, E: ToString>(

@@ -173,6 +173,7 @@ impl Log {
         log.verify_epochs(epochs_error, rescanned)?;
         let is_trusted = (params.clean_shutdown || params.verifies_start) && !log.epochs_verified;
         log.verify_start_offset(first_epoch_start.filter(|_| is_trusted), params.start_offset);
+        log.confirm_start_offset(log.manifest.contents.deleted_end.unwrap_or_default().min(log.start_offset));
         log.remove_stale_snapshots(&entries)?;
         if !is_planted!(ProducersForgotten) {
             log.scan_around_damage(|log| log.reload_producers(rescanned))?;

@@ -39,6 +39,7 @@ impl Log {
             bases.into_iter().map(|base| self.load_segment(base)).collect::<Result<Vec<_>, _>>()?;
         self.segments.splice(..0, segments);
         self.start_offset = start.max(self.segments[0].base_offset);
+        self.manifest.is_dirty |= self.manifest.contents.deleted_end.take().is_some();
         // A cleaner pass in progress does not know the restored records, and the next one must read them.
         self.truncations += 1;
         self.lowest_truncation = self.lowest_truncation.min(self.start_offset);

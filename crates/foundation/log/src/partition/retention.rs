@@ -139,7 +139,10 @@ impl Log {
         let clearance = self.clear_first(count)?;
         let removed = self.segments[0].base_offset..self.segments[count].base_offset;
         if count > 0 && removed.start < self.manifest.listed_end {
-            self.withdraw(|manifest| manifest.remove(&removed))?;
+            self.withdraw(|manifest| {
+                manifest.remove(&removed);
+                manifest.deleted_end = Some(removed.end);
+            })?;
         }
         for _ in 0..count {
             let segment = self.segments.remove(0);

@@ -250,8 +250,10 @@ impl Log {
         if self.start_offset < self.end_offset {
             clearance = self.clear_end(0..self.segments.len(), None, self.start_offset, disposal)?;
         }
-        let clear =
-            |it: &mut LogManifest| *it = LogManifest { generation: it.generation, ..LogManifest::default() };
+        let clear = |it: &mut LogManifest| {
+            *it =
+                LogManifest { generation: it.generation, deleted_end: Some(start), ..LogManifest::default() };
+        };
         if self.manifest.listed_end.max(self.manifest.contents.compacted_end) > Offset::ZERO {
             self.withdraw(clear)?;
         }

@@ -11,7 +11,7 @@ use crate::error::LogError;
 use crate::integrity::Integrity;
 use crate::manifest::Replacement;
 use crate::partition::Log;
-use crate::segment::HeaderMismatch;
+use crate::segment::{HeaderMismatch, LogSegment};
 use crate::summary::Digest;
 use crate::verifier::{SegmentView, Verifier, VerifyOptions, VerifyOutcome};
 
@@ -92,6 +92,36 @@ impl Log {
         }
         let is_damaged = self.integrity(view.offsets) == Integrity::Damaged;
         Ok(if is_damaged { VerifyOutcome::Damaged } else { VerifyOutcome::Intact })
+    }
+
+    /// Records the [missing oldest segments](Self::lacks_oldest_segments) as damage, and lowers the log start offset to the
+    /// recorded one. `first_batch` is the base offset of another replica's batch there.
+    pub fn record_missing_start(&mut self, first_batch: Offset) -> Result<(), LogError> {
+        let (start, end) = (self.recorded_start_offset(), self.segments[0].base_offset);
+        if start >= end || end != self.start_offset {
+            return Ok(());
+        }
+        self.prepare_write()?;
+        self.abandon_swap()?;
+        // The missing segments may have had the last records of a trash entry.
+        if start > Offset::ZERO && !self.trash.ends_at(self.topic_id, start) {
+            self.detach_entries()?;
+        }
+        let base = first_batch.clamp(Offset::ZERO, start);
+        let mut missing = LogSegment::new(base, 0);
+        missing.summary = None;
+        missing.damage.push(Damage {
+            offsets: base..end,
+            segment: base,
+            cause: DamageCause::Missing,
+            span: 0..0,
+            unstable_from: None,
+        });
+        self.segments.insert(0, missing);
+        self.start_offset = start;
+        self.truncations += 1;
+        self.check_segments();
+        self.store_damage()
     }
 
     /// Returns the path that must exist for appends to be durable: the active segment, or the directory if that is empty.

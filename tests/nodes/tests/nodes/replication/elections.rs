@@ -263,28 +263,37 @@ fn replica_copies_the_values_again_that_it_compacted_in_favor_of_lost_records() 
 
 #[test]
 fn reassignment_waits_while_the_leader_lacks_an_oldest_segment_that_no_manifest_lists() {
-    run(async {
-        let mut cluster = Cluster::start_with(1, 3).await;
-        let client = cluster.client(1).await;
-        create_on(&client, "t", &[2, 3], &[("internal.segment.bytes", "100")]).await;
-        wait_for_isr(&cluster.client(2).await, "t", "2 [2, 3]").await;
-        for value in ["oldest", "second", "third"] {
-            write(&cluster, 2, value).await;
-        }
-        cluster.stop(3).await;
-        cluster.stop(2).await;
-        cluster.disk(2).remove_file(Path::new("/data/t-0/00000000000000000000.log")).expect("it exists");
-        cluster
-            .disk(2)
-            .remove_file(&Path::new("/data").join(log::integrity::prefixes::FILE_NAME))
-            .expect("it exists");
-        start(&mut cluster, &[2, 3]).await;
-        reassign(&client, "t", &[2, 1]).await;
-        tokio::time::sleep(Duration::from_secs(90)).await;
-        assert!(has_copy(&cluster, 3, "t-0/", "oldest") && !has_copy(&cluster, 1, "t-0/", "second"));
-        delete_records(&cluster.client(2).await, "t", 1, 5_000).await;
-        wait_for_isr(&client, "t", "2 [1, 2]").await;
-    });
+    for is_repaired in [true, false] {
+        run(async {
+            let mut cluster = Cluster::start_with(1, 3).await;
+            let client = cluster.client(1).await;
+            create_on(&client, "t", &[2, 3], &[("internal.segment.bytes", "100")]).await;
+            wait_for_isr(&cluster.client(2).await, "t", "2 [2, 3]").await;
+            for value in ["oldest", "second", "third"] {
+                write(&cluster, 2, value).await;
+            }
+            cluster.stop(3).await;
+            cluster.stop(2).await;
+            cluster.disk(2).remove_file(Path::new("/data/t-0/00000000000000000000.log")).expect("it exists");
+            cluster
+                .disk(2)
+                .remove_file(&Path::new("/data").join(log::integrity::prefixes::FILE_NAME))
+                .expect("it exists");
+            start(&mut cluster, &[2]).await;
+            reassign(&client, "t", &[2, 1]).await;
+            tokio::time::sleep(Duration::from_secs(90)).await;
+            assert!(has_copy(&cluster, 3, "t-0/", "oldest") && !has_copy(&cluster, 1, "t-0/", "second"));
+            if is_repaired {
+                start(&mut cluster, &[3]).await;
+                tokio::time::sleep(Duration::from_secs(40)).await;
+            } else {
+                delete_records(&cluster.client(2).await, "t", 1, 5_000).await;
+            }
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            assert!(leader_and_isr(&client, "t").await.ends_with("[1, 2]"));
+            assert_eq!([1, 2].map(|node| has_copy(&cluster, node, "t-0/", "oldest")), [is_repaired; 2]);
+        });
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use std::time::Duration;
 use disk::descriptors::is_exhausted;
 use log::ClosedLog;
 use log::checkpoint::PER_LOG_CHECKPOINTS;
-use log::integrity::{Verifier, VerifyOptions, VerifyOutcome};
+use log::integrity::{Integrity, Verifier, VerifyOptions, VerifyOutcome};
 use log::{AppendError, Log, LogError, RecoveryParams};
 use model::Offset;
 use removal::Proposal;
@@ -62,6 +62,8 @@ enum MoveError {
     Disk(#[from] std::io::Error),
     #[error("its oldest segments are missing; run `kastle doctor` for the repair")]
     Incomplete,
+    #[error("it lacks offsets that another replica may have; move it when all are available and upgraded")]
+    UndecidedGap,
     #[error("the log was damaged during the move; move it again after its repair")]
     Damaged,
     #[error("the copy is damaged; check the disk of the target")]
@@ -117,7 +119,10 @@ async fn verify_source(plane: &Arc<PlaneState>, partition: &Arc<Partition>) -> R
     verify(plane, partition, WHOLE_LOG).await?;
     let mut state = partition.peek();
     plane.observe_damage(partition, &mut state);
-    state.log.as_ref().map_or(Ok(()), check_source)
+    let Some(log) = &state.log else { return Ok(()) };
+    check_source(log)?;
+    let closed = log.start_offset()..log.base_offsets().max().unwrap_or_default();
+    if log.integrity(closed) == Integrity::Unverified { Err(MoveError::UndecidedGap) } else { Ok(()) }
 }
 
 /// Rejects a log that lacks records, because its copy would pass for complete.

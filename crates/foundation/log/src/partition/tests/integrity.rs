@@ -268,6 +268,38 @@ fn certain_faults_are_found_and_repaired_without_a_manifest() {
 }
 
 #[test]
+fn an_unlisted_oldest_segment_is_repaired_once_it_is_recorded_as_missing() {
+    // The second log starts within a batch.
+    for (start, first_batch) in [(0, 0), (3, 2)] {
+        let disk = MemDisk::new();
+        let mut log = filled(&disk, SEGMENT_BYTES);
+        log.advance_start_offset(Offset::new(start), &erase()).expect("no fault");
+        disk.remove_file(&path(0)).expect("exists");
+        disk.remove_file(&log.dir.join(MANIFEST_FILE)).expect("exists");
+        let mut log = restart(&log, RecoveryParams { synced_prefix: None, ..checkpoint(&log) });
+        log.record_missing_start(Offset::new(first_batch)).expect("no fault");
+        let mut log = restart(&log, checkpoint(&log));
+        assert_eq!(verify(&mut log), [(start, 10)]);
+        repair(&mut log, &mut [peer()], RepairScope::Ranges).expect("repaired");
+        assert_eq!(
+            log.digest(range(start, 40)).expect("intact"),
+            peer().digest(range(start, 40)).expect("intact")
+        );
+    }
+}
+
+#[test]
+fn deleted_segments_are_not_missing_after_a_crash_before_the_checkpoints() {
+    let disk = MemDisk::new();
+    let mut log = filled(&disk, SEGMENT_BYTES);
+    let (params, file) = (checkpoint(&log), log.dir.join(crate::epochs::FILE_NAME));
+    let epochs = disk::read_file(&disk, &file, 1_000).expect("exists");
+    log.advance_start_offset(Offset::new(10), &erase()).expect("no fault");
+    disk::write_atomically(&disk, &file, &epochs).expect("no fault");
+    assert!(!restart(&log, params).lacks_oldest_segments());
+}
+
+#[test]
 fn a_checked_read_fails_at_a_changed_offset_or_epoch() {
     for (offset, byte, bits) in [(22, 7, 1), (22, 7, 4), (28, 7, 8), (22, 15, 4), (38, 15, 1)] {
         let disk = MemDisk::new();
