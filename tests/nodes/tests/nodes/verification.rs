@@ -137,6 +137,7 @@ fn a_gap_without_a_manifest_is_neither_accepted_nor_copied_while_a_replica_is_do
         cluster.boot(2).await;
         sleep(Duration::from_secs(30)).await;
         assert!(faults(&cluster, 2).await.is_empty());
+        assert!(verify(&cluster).await.skipped.iter().any(|it| it.broker == 2));
         reassign(&cluster.client(1).await, "t", &[2, 3, 1]).await;
         sleep(Duration::from_secs(30)).await;
         cluster.boot(3).await;

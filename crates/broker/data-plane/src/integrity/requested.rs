@@ -153,9 +153,10 @@ async fn verify_until(
         *total += bytes.cast_signed();
         let Range { start, end } = verification.remaining;
         if verification.verifier.is_none() && from < start && start < end && Instant::now() >= deadline {
-            return Ok(Some(start));
+            return verification.check_decided().map(|()| Some(start));
         }
     }
+    verification.check_decided()?;
     // An operator may have resolved it.
     if partition.peek().faults.difference.is_some() {
         Box::pin(compare::with_peer(plane, partition, &compare::connections(plane))).await;

@@ -127,6 +127,12 @@ impl RangeVerification {
         Ok(Some(bytes))
     }
 
+    /// Fails if a gap has stayed undecided.
+    pub fn check_decided(&self) -> Result<(), LogError> {
+        let reason = "it lacks offsets that an unavailable or not yet upgraded replica may have";
+        if self.undecided_gap.is_some() { Err(self.interrupted(reason)) } else { Ok(()) }
+    }
+
     /// Removes a gap from the result unless it is damage. Returns false if it stays undecided.
     async fn decide_gap(&mut self, verifier: &mut Verifier) -> bool {
         let Some(gap) = verifier.gap() else { return true };
