@@ -3,6 +3,8 @@
 //! Such a log looks intact, but the other voters have every committed entry that it lacks. So a voter supports no
 //! candidate, not even itself, whose log is shorter than one that a running voter first reported to this process. Once its
 //! own log is that long, Raft's rule is stricter, so a failover is not affected.
+//!
+//! Voters that start together do not listen at the same instant, so each has one election timeout to respond.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,7 +33,7 @@ pub(crate) struct RollbackGuard {
 
 #[derive(Default)]
 struct ProbedVoter {
-    is_probed: bool,
+    has_responded: bool,
     has_reported: bool,
     /// The lowest log end that it has reported.
     last: Option<LogId>,
@@ -53,12 +55,17 @@ impl RollbackGuard {
     pub(crate) fn record_response(&mut self, node: NodeId, last: Option<LogId>, now: Instant) {
         let voter = self.voters.entry(node).or_default();
         let last = if voter.has_reported { voter.last.min(last) } else { last };
-        *voter = ProbedVoter { is_probed: true, has_reported: true, last, responded_at: Some(now) };
+        *voter = ProbedVoter { has_responded: true, has_reported: true, last, responded_at: Some(now) };
     }
 
     pub(crate) fn record_failure(&mut self, node: NodeId) {
+        self.voters.entry(node).or_default().responded_at = None;
+    }
+
+    /// Records the response of a voter that cannot be elected.
+    pub(crate) fn record_ineligible(&mut self, node: NodeId) {
         let voter = self.voters.entry(node).or_default();
-        (voter.is_probed, voter.responded_at) = (true, None);
+        (voter.has_responded, voter.responded_at) = (true, None);
     }
 
     pub(crate) fn probe_interval(&self, now: Instant) -> Duration {
@@ -70,7 +77,7 @@ impl RollbackGuard {
     /// Whether this voter may support a candidate whose log ends with `last`.
     pub(crate) fn allows(&mut self, last: Option<LogId>, now: Instant) -> bool {
         let timeout = self.election_timeout;
-        if now < self.started_at + timeout && self.voters.values().any(|voter| !voter.is_probed) {
+        if now < self.started_at + timeout && self.voters.values().any(|voter| !voter.has_responded) {
             return false;
         }
         let is_ahead = |voter: &ProbedVoter| {
@@ -95,6 +102,7 @@ mod tests {
         let end = |index| Some(log_id(LeaderEpoch::new(1), index));
         let mut guard = RollbackGuard::new(Duration::from_secs(1), start);
         guard.set_voters([node].into_iter());
+        guard.record_failure(node);
         assert!(!guard.allows(end(4), at(0)) && guard.allows(end(4), at(1)));
         guard.record_response(node, end(5), at(1));
         guard.record_response(node, end(9), at(2));

@@ -12,6 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use locks::watch;
 use model::{LeaderEpoch, NodeId};
 use openraft::network::RaftNetworkFactory;
+use tokio::time::Instant;
 
 use crate::peers::{FAST_ELECTIONS_MAX, Peers};
 use crate::raft::types::VoterId;
@@ -66,7 +67,7 @@ impl FastElection {
         others
     }
 
-    /// Whether this voter's log is at least as up to date as those of a majority, including itself.
+    /// Whether this voter's log is at least as up to date as those of a majority, including itself, and it may request votes.
     async fn may_win(&self, others: &mut [PeerClient]) -> bool {
         let majority = self.voters.0.len() / 2 + 1;
         let mine = self.store.last();
@@ -79,7 +80,7 @@ impl FastElection {
                 None => return false,
             }
         }
-        true
+        self.peers.rollback_guard().allows(mine, Instant::now())
     }
 
     fn is_replaced(&self) -> bool {

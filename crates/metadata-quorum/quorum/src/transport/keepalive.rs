@@ -18,10 +18,13 @@ use super::client::{record_recovery, survey_request};
 use super::convert::from_optional;
 use crate::peers::Peers;
 use crate::raft::types::voters_of;
+use crate::rollback_guard::RollbackGuard;
 use crate::voters::Voter;
 
 /// Probes each other voter at least once per election timeout while this node is a voter. Runs until it is canceled.
 pub(crate) async fn keep_connected(raft: Raft, peers: Arc<Peers>) {
+    // Loading the snapshot must not use up the time in which the other voters can respond.
+    *peers.rollback_guard() = RollbackGuard::new(peers.timeout, Instant::now());
     loop {
         let mut voters = voters_of(raft.metrics().borrow_watched().membership_config.membership());
         if !voters.contains(peers.node, peers.directory) {
@@ -42,14 +45,15 @@ async fn probe(peers: &Peers, node: NodeId, voter: &Voter) {
         Some(VoteResponse { refusal: Some(rejection), .. }) => {
             // A voter of a replaced quorum learns of the recovery here, before its first election.
             record_recovery(peers, &rejection);
-            peers.rollback_guard().record_failure(node);
+            peers.rollback_guard().record_ineligible(node);
         }
         // A voter that is catching up does not campaign.
         Some(response) if !response.catching_up => {
             let last = from_optional(response.last_log_id).ok().flatten();
             peers.rollback_guard().record_response(node, last, Instant::now());
         }
-        _ => peers.rollback_guard().record_failure(node),
+        Some(_) => peers.rollback_guard().record_ineligible(node),
+        None => peers.rollback_guard().record_failure(node),
     }
 }
 
