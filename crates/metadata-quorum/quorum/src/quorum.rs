@@ -30,7 +30,7 @@ use model::{DirectoryId, LeaderEpoch, NodeId, Offset};
 use net::Clock;
 use openraft::async_runtime::WatchReceiver;
 use record_schemas::metadata::MetadataRecord;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use wire::quorum::QuorumDescription;
 
@@ -80,8 +80,6 @@ struct Shared {
     contacts: [LeaderContact; 2],
     /// openraft's metrics.
     metrics: MetricsReceiver,
-    /// Starts a verification of the files before it is due.
-    verification_requested: Notify,
     stopped: CancellationToken,
 }
 

@@ -26,6 +26,7 @@ mod segments;
 mod tests;
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +37,7 @@ use locks::{Mutex, MutexGuard};
 use metrics::{Histogram, HistogramSnapshot};
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset, Timestamp};
 use net::Clock;
+use tokio::sync::Notify;
 
 use crate::inspect::{PersistedVote, RaftLogInspection};
 use crate::options::Blocking;
@@ -79,6 +81,7 @@ struct Shared {
     pending_io: Mutex<PendingIo>,
     /// Held while `quorum-state` and the vote in memory may differ.
     vote_lock: Arc<tokio::sync::Mutex<()>>,
+    verification_requested: Notify,
     /// Sync latencies.
     sync_times: Histogram,
     /// Wakes the flusher. One token covers all waiters.
@@ -94,6 +97,10 @@ struct State {
     anchor: Option<SnapshotAnchor>,
     /// Offset before which no snapshot needs the log.
     needed_from: Offset,
+    /// The index after the entries that were read for the state machine.
+    applied_to: u64,
+    /// The indexes of the latest failed read for a follower.
+    failed_read: Option<Range<u64>>,
     /// Files written to since the last sync.
     dirty: Vec<Arc<dyn DiskFile>>,
     waiting: Vec<FlushWaiter>,
@@ -211,6 +218,16 @@ impl RaftLogStore {
     /// See [`MetadataSegments::extents`].
     pub(crate) fn extents(&self) -> Vec<Extent> {
         self.lock().log.extents()
+    }
+
+    /// Starts a verification of the files before it is due.
+    pub(crate) fn request_verification(&self) {
+        self.shared.verification_requested.notify_one();
+    }
+
+    /// Waits for [`Self::request_verification`].
+    pub(crate) async fn verification_requested(&self) {
+        self.shared.verification_requested.notified().await;
     }
 
     /// Starts a new segment, so that all current entries can be deleted. Returns the log end.

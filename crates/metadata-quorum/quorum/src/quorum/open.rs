@@ -8,7 +8,7 @@ use model::recovery::METADATA_OFFSET_GAP;
 use model::{Offset, is_planted};
 use openraft::async_runtime::AsyncRuntime;
 use openraft::base::BoxFuture;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::announce::Announcer;
@@ -137,7 +137,6 @@ impl OpenedQuorum {
             election_timeout: options.tuning.election_timeout,
             contacts,
             metrics: raft.metrics(),
-            verification_requested: Notify::new(),
             stopped,
         });
         let keepalive = keep_connected(raft.clone(), peers.clone());

@@ -89,7 +89,7 @@ impl Quorum {
             false => store.read(from.offset, from.last_fetched_epoch, status.high_watermark, from.bytes_max),
         };
         if result.is_err() {
-            self.shared.verification_requested.notify_one();
+            self.shared.store.request_verification();
         }
         let outcome = match result.map_err(|error| ReadError::Io(error.to_string()))? {
             LogRead::Batches(bytes) => ReadOutcome::Batches(bytes),
@@ -122,7 +122,7 @@ impl Quorum {
         let at = at.ok_or(ReadError::PositionOutOfRange { got: position, size: file.size })?;
         // A chunk cannot be validated on its own.
         if at == 0 {
-            self.shared.verification_requested.notify_one();
+            self.shared.store.request_verification();
         }
         let bytes = file.read(at, bytes_max).map_err(|error| ReadError::Io(error.to_string()))?;
         Ok(SnapshotChunk { size: file.size, bytes: bytes.into() })

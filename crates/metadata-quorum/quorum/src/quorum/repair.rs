@@ -162,7 +162,7 @@ impl LogVerifier {
         let eligibility = &self.shared.eligibility;
         loop {
             if eligibility.damage().is_none() {
-                let _ = timeout(VERIFY_INTERVAL, self.shared.verification_requested.notified()).await;
+                let _ = timeout(VERIFY_INTERVAL, self.shared.store.verification_requested()).await;
             }
             let damage = self.find_damage().await;
             // Surveys report it from now on, so of two damaged voters at least one sees the other's damage.
@@ -212,6 +212,7 @@ impl LogVerifier {
         let (end, Some(last)) = store.roll().await? else { return Ok(()) };
         let is_applied = || self.shared.metrics.borrow_watched().last_applied >= Some(last);
         while !is_applied() {
+            self.purge_applied().await?;
             sleep(REWRITE_POLL).await;
         }
         let snapshot = loop {
@@ -245,6 +246,18 @@ impl LogVerifier {
         Ok(())
     }
 
+    /// Makes Raft send a snapshot instead of the applied entries. The next commit may need a follower that lacks them.
+    async fn purge_applied(&self) -> io::Result<()> {
+        let Some(applied) = self.shared.metrics.borrow_watched().last_applied else { return Ok(()) };
+        let is_covered = self.shared.directory.newest().is_some_and(|it| it.anchor.index >= applied.index());
+        let trigger = self.raft.trigger();
+        if is_covered {
+            trigger.purge_log(applied.index()).await.map_err(|error| io::Error::other(error.to_string()))
+        } else {
+            trigger.snapshot().await.map_err(|error| io::Error::other(error.to_string()))
+        }
+    }
+
     /// Returns only damage that a second verification confirms, because Raft may truncate or delete a file meanwhile.
     async fn find_damage(&self) -> Option<String> {
         let cause = self.verify().await?;
@@ -256,7 +269,9 @@ impl LogVerifier {
             (self.options.disk.clone(), log_dir(&self.options.log_dir), self.shared.clone());
         let verify = move || {
             let (extents, has_vote) = (shared.store.extents(), !shared.store.never_voted());
-            ExpectedFiles { disk, dir, extents, snapshots: shared.directory.ids(), has_vote }.find_damage()
+            ExpectedFiles { disk, dir, extents, snapshots: shared.directory.ids(), has_vote }
+                .find_damage()
+                .or_else(|| shared.store.repeat_failed_read())
         };
         self.options.blocking.run(verify).await
     }

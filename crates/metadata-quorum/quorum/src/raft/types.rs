@@ -190,7 +190,7 @@ impl fmt::Display for Payload {
 pub(crate) struct Entry {
     pub(crate) id: LogId,
     pub(crate) payload: Payload,
-    /// The batch as stored; `None` until the log assigns an offset.
+    /// The batch as stored; `None` until the log assigns an offset, or if it is unreadable.
     pub(crate) batch: Option<Bytes>,
 }
 

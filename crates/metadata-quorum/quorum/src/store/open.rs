@@ -13,6 +13,7 @@ use locks::Mutex;
 use metrics::Histogram;
 use model::{DirectoryId, LeaderEpoch, NodeId, Offset};
 use net::Clock;
+use tokio::sync::Notify;
 
 use super::extent::is_damage;
 use super::quorum_state::{self, QuorumStateError};
@@ -104,6 +105,8 @@ impl RaftLogStore {
             purged,
             anchor: newest,
             needed_from,
+            applied_to: 0,
+            failed_read: None,
             dirty: Vec::new(),
             waiting: Vec::new(),
             syncing: false,
@@ -123,6 +126,7 @@ impl RaftLogStore {
             state,
             pending_io,
             vote_lock,
+            verification_requested: Notify::new(),
             sync_times,
             wake,
         };

@@ -10,7 +10,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 
 use super::flush::FlushWaiter;
 use super::{RaftLogStore, batch, encode, quorum_state};
-use crate::raft::types::{Entry, LogId, Types, Vote};
+use crate::raft::types::{Entry, LogId, Payload, Types, Vote, log_id};
 
 /// The size of one replication request or apply step: enough to keep a disk and a connection busy, but small
 /// enough that a lagging follower delays no heartbeat.
@@ -32,12 +32,16 @@ impl RaftLogReader<Types> for RaftLogStore {
         Ok(entries)
     }
 
+    /// Reads entries for a follower.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let (from, to) = self.visible(start..end);
         if from >= to {
             return Ok(Vec::new());
         }
-        Ok(self.read_entries(from, to, CHUNK_BYTES)?.0)
+        match self.read_entries(from, to, CHUNK_BYTES) {
+            Ok((entries, _)) => Ok(entries),
+            Err(error) => self.handle_failed_read(from, to).map(|entry| vec![entry]).ok_or(error),
+        }
     }
 
     async fn entries_stream<RB>(
@@ -60,6 +64,7 @@ impl RaftLogReader<Types> for RaftLogStore {
             }
             match store.read_entries(next, to, CHUNK_BYTES) {
                 Ok((entries, after)) => {
+                    store.lock().applied_to = after;
                     let mut ready = entries.into_iter();
                     let entry = ready.next()?;
                     Some((Ok(entry), (store, after, to, ready)))
@@ -164,6 +169,26 @@ impl RaftLogStorage<Types> for RaftLogStore {
 }
 
 impl RaftLogStore {
+    /// Requests a repair, and returns entry `from` without its batch, if a snapshot can replace it.
+    ///
+    /// A read error stops openraft, and a read that waits prevents the purge. The transport fails to send this entry
+    /// instead, so openraft retries until it can send the snapshot.
+    fn handle_failed_read(&self, from: u64, to: u64) -> Option<Entry> {
+        let mut state = self.lock();
+        let is_applied = from < state.applied_to || state.anchor.is_some_and(|anchor| from <= anchor.index);
+        let epoch = state.log.map.get(from).filter(|_| is_applied)?.epoch;
+        state.failed_read = Some(from..to);
+        self.request_verification();
+        Some(Entry { id: log_id(epoch, from), payload: Payload::Blank, batch: None })
+    }
+
+    /// Repeats the latest failed read, and describes its error. Unlike a verification, it uses the page cache.
+    pub(crate) fn repeat_failed_read(&self) -> Option<String> {
+        let failed = self.lock().failed_read.clone()?;
+        let (from, to) = Some(self.visible(failed)).filter(|(from, to)| from < to)?;
+        self.read_entries(from, to, CHUNK_BYTES).err().map(|error| error.to_string())
+    }
+
     /// The part of `range` that Raft can see.
     fn visible(&self, range: impl RangeBounds<u64>) -> (u64, u64) {
         let from = match range.start_bound() {

@@ -150,7 +150,7 @@ impl PeerClient {
         request: AppendEntriesRequest<Types>,
         interval: Duration,
     ) -> Result<AppendResult<Types>, RpcError> {
-        let (link, body) = (self.link()?, append_message(self, &request));
+        let (link, body) = (self.link()?, append_message(self, &request)?);
         let sent = SentAppend::now(&request);
         let response = link.request(keys::APPEND_ENTRIES, &body).await.map_err(unreachable)?;
         if is_planted!(LateHeartbeatDropped) && sent.at.elapsed() > interval {
@@ -298,12 +298,15 @@ pub(super) fn record_recovery(peers: &Peers, rejection: &wire_messages::Refusal)
     }
 }
 
-fn append_message(peer: &PeerClient, request: &AppendEntriesRequest<Types>) -> Vec<u8> {
+fn append_message(peer: &PeerClient, request: &AppendEntriesRequest<Types>) -> Result<Vec<u8>, RpcError> {
     let entries = &request.entries;
     let bytes = entries.iter().map(|entry| entry.batch.as_ref().map_or(0, bytes::Bytes::len)).sum();
     let mut batches = Vec::with_capacity(bytes);
     for entry in entries {
-        batches.extend_from_slice(entry.batch.as_ref().expect("an entry read from the log has its batch"));
+        let Some(batch) = &entry.batch else {
+            return Err(RPCError::Unreachable(Unreachable::from_string("the leader's log is damaged")));
+        };
+        batches.extend_from_slice(batch);
     }
     let message = wire_messages::AppendRequest {
         route: Some(peer.peers.route_to(peer.target, Some(&peer.voter))),
@@ -312,7 +315,7 @@ fn append_message(peer: &PeerClient, request: &AppendEntriesRequest<Types>) -> V
         batches,
         committed: request.leader_commit.as_ref().map(to_log_id),
     };
-    message.encode_to_vec()
+    Ok(message.encode_to_vec())
 }
 
 /// The parts of an append request that are needed to interpret its response.
@@ -375,7 +378,7 @@ impl RaftNetworkV2<Types> for PeerClient {
         request: AppendEntriesRequest<Types>,
         _option: RPCOption,
     ) -> Result<AppendResult<Types>, RpcError> {
-        let (body, sent) = (append_message(self, &request), SentAppend::now(&request));
+        let (body, sent) = (append_message(self, &request)?, SentAppend::now(&request));
         let connection = self.connected().await?;
         let response = transfer(&self.peers, self.target, &connection, keys::APPEND_ENTRIES, body).await?;
         append_outcome(&self.peers, self.target, sent, response)
@@ -538,9 +541,9 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin> Pipeline<'_, 
             Some(connection) => connection.clone(),
             None => self.connection.insert(self.peer.connected().await?).clone(),
         };
+        let body = append_message(self.peer, request)?;
         self.sent.push_back(SentAppend::now(request));
         let (peers, target) = (self.peer.peers.clone(), self.peer.target);
-        let body = append_message(self.peer, request);
         self.in_flight.push_back(Box::pin(async move {
             transfer(&peers, target, &connection, keys::APPEND_ENTRIES, body).await
         }));

@@ -195,7 +195,7 @@ fn running_voter_repairs_its_files_from_memory() {
             let (mut cluster, roles) = cluster_with(small(), false, 100).await;
             let (at, leader) = (roles[number % 2], cluster.leader().await);
             fault.apply(&cluster.nodes[at].disk);
-            quorum_at(&cluster, at).shared.verification_requested.notify_one();
+            quorum_at(&cluster, at).store().request_verification();
             sleep(Duration::from_secs(20)).await;
             let quorum = quorum_at(&cluster, at);
             assert_eq!((quorum.damage(), quorum.current().failure), (None, None), "{fault:?}");
@@ -246,6 +246,30 @@ fn leader_serves_no_flipped_epoch_and_offers_a_snapshot_instead() {
         cluster.kill(leader).await;
         check_rejoins(&mut cluster, leader, 5).await;
     });
+}
+
+#[test]
+fn leader_that_cannot_read_an_entry_for_a_follower_sends_a_snapshot() {
+    for is_follower_needed in [false, true] {
+        run(async {
+            let (mut cluster, [leader, lagging, other]) =
+                cluster_with(QuorumTuning::default(), false, 5).await;
+            cluster.kill(lagging).await;
+            cluster.wait_applied(cluster.append(5).await).await;
+            if is_follower_needed {
+                cluster.kill(other).await;
+            }
+            let disk = cluster.nodes[leader].disk.clone();
+            let len = disk.file_len(&Path::new(LOG).join("00000000000000000000.log")).expect("it exists");
+            LogFault::Flip(len - 1, 1).apply(&disk);
+            cluster.start_node(lagging).await;
+            cluster.wait_applied(cluster.append(6).await).await;
+            sleep(Duration::from_secs(20)).await;
+            cluster.check_equal(&(0..=6).collect::<Vec<i64>>());
+            let quorum = quorum_at(&cluster, leader);
+            assert_eq!((quorum.damage(), quorum.current().failure, copies(&disk).len()), (None, None, 1));
+        });
+    }
 }
 
 #[test]
