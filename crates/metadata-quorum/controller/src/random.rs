@@ -245,8 +245,15 @@ fn interrupt(cluster: &mut TestCluster, step: TestStep, prefix: usize) {
     let view = cluster.view();
     for (topic, index, partition) in view.partitions().filter(|(_, _, partition)| partition.leader.is_none())
     {
-        let can_lead = partition.isr.iter().chain(partition.elr.iter()).any(|node| view.is_active(*node));
-        let awaits_log = partition.unconfirmed().iter().any(|node| !view.is_active(*node));
+        let members = || partition.isr.iter().chain(partition.elr.iter());
+        let is_active = |node: &NodeId| view.is_active(*node);
+        let can_lead = members().any(is_active);
+        // Only unconfirmed members wait, and only while too few logs can be compared.
+        let unconfirmed = partition.unconfirmed();
+        let available = unconfirmed.iter().copied().filter(is_active).count();
+        let awaits_log = members().all(|node| !is_active(node) || unconfirmed.contains(node))
+            && !members().chain(unconfirmed).all(is_active)
+            && available < view.min_insync_replicas(topic.name.as_str());
         assert!(
             !can_lead || awaits_log,
             "{}-{index} is offline although a replica could lead: {partition:?}",
