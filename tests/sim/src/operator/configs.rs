@@ -1,10 +1,14 @@
 //! Config changes, none of which permits the loss of a record.
 
 use checker::coverage::Event;
+use metadata::ConfigResource;
+use model::{NodeId, TopicPartition};
 
 use super::Operator;
 
 const MIN_ISR: &str = "min.insync.replicas";
+/// The value in the nodes' files.
+const FILE_MIN_ISR: usize = 2;
 
 pub(super) const SMALL_SEGMENTS: &[(&str, Option<&str>)] = &[("internal.segment.bytes", Some("1024"))];
 
@@ -46,7 +50,7 @@ impl Operator<'_> {
     }
 
     /// Changes `min.insync.replicas` while replicas are down. A replica that was complete must be able to lead alone,
-    /// unless it stopped uncleanly.
+    /// unless its log must first be compared with another.
     pub(super) async fn change_min_isr(&mut self) -> Result<bool, String> {
         let Some((partition, mut replicas)) = self.choose_partition() else { return Ok(false) };
         if self.rng.u8(..4) == 0 {
@@ -69,11 +73,9 @@ impl Operator<'_> {
         if let Some(node) = complete.filter(|_| self.rng.bool()) {
             self.heal_faults();
             let is_available = self.start_until_available(&[node]).await;
-            let is_unconfirmed =
-                |this: &Self| this.state(&partition).is_some_and(|it| it.unconfirmed().contains(&node));
-            if is_available
-                && !self.wait_until(|this| this.has_leader(&partition) || is_unconfirmed(this)).await
-            {
+            let is_settled =
+                |this: &Self| this.has_leader(&partition) || this.awaits_comparison(&partition, node);
+            if is_available && !self.wait_until(is_settled).await {
                 return Err(format!(
                     "{partition} has no leader although its complete replica on node {node} is back"
                 ));
@@ -81,5 +83,23 @@ impl Operator<'_> {
         }
         self.start(&replicas).await;
         Ok(is_changed)
+    }
+
+    /// Whether `node` is still eligible after an unclean stop, and too few formerly complete replicas are available to
+    /// rule out a rolled-back disk.
+    fn awaits_comparison(&self, partition: &TopicPartition, node: NodeId) -> bool {
+        let Some((state, metadata)) = self.state(partition).zip(self.cluster.newest_metadata()) else {
+            return false;
+        };
+        let resources = [ConfigResource::topic(partition.topic.as_str()), ConfigResource::all_brokers()];
+        let min_isr =
+            resources.iter().find_map(|it| metadata.image.configs(it)?.get(MIN_ISR)?.parse::<usize>().ok());
+        let is_eligible = |id: &NodeId| state.isr.contains(id) || state.elr.contains(id);
+        let mut complete = state.replicas.to_vec();
+        complete.retain(|id| is_eligible(id) || state.unconfirmed().contains(id));
+        let available = complete.iter().filter(|id| self.is_available(**id)).count();
+        is_eligible(&node)
+            && state.unconfirmed().contains(&node)
+            && available < complete.len().min(min_isr.unwrap_or(FILE_MIN_ISR))
     }
 }
