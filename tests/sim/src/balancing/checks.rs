@@ -70,10 +70,18 @@ fn broken_rule(
     } else if is_replica && !after.replicas.contains(&to) {
         coverage.count(Event::MoveCanceled);
     }
-    // The target is an additional member of the ISR while it verifies its log.
+    // The target is an additional member of the ISR until the remaining members have verified their logs. So the
+    // record that removes a failed, unverified member can also complete the move.
+    let has_failed = |node: &NodeId| {
+        before.isr.contains(&to)
+            && !after.replicas.contains(&from)
+            && after.replicas.contains(node)
+            && !after.isr.contains(node)
+            && !before.verified_replicas().contains(node)
+    };
     if is_single
         && is_replica
-        && after.isr.len() < before.isr.iter().filter(|node| **node != to).count()
+        && after.isr.len() < before.isr.iter().filter(|node| **node != to && !has_failed(node)).count()
         && after.leader_recovery_state == before.leader_recovery_state
     {
         Some("a move made the ISR smaller")
