@@ -134,7 +134,9 @@ fn campaign(args: &Args) -> Result<Campaign, String> {
             "--odd-node cannot be combined with the fault {kind}, which makes a second node odd"
         ));
     }
-    let keeps_copies = |kind: &FaultKind| kind.suits_operator() || FaultKind::DAMAGE_FAULTS.contains(kind);
+    let keeps_copies = |kind: &FaultKind| {
+        kind.suits_operator() || FaultKind::DAMAGE_FAULTS.contains(kind) || *kind == FaultKind::ReplicaDamaged
+    };
     if let Some(kind) = faults.iter().flatten().find(|kind| args.damage && !keeps_copies(kind)) {
         return Err(format!("--damage cannot be combined with the fault {kind}, which can lose data"));
     }
