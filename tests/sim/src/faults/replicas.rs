@@ -133,6 +133,10 @@ impl Nemesis {
         }
         let plan =
             target_log(&cluster, replica, own, other_copy(now, replica)?)?.plan(fault, &mut self.rng)?;
+        let allows_two = plan.offsets.is_some() && state.isr.len() == 3 && !is_compacted(&name);
+        if fault == DamageFault::SourceAltered && !allows_two {
+            return None;
+        }
         let mut monitor = self.monitor.borrow_mut();
         let others = Vec::from_iter(monitor.damage.pending.iter().filter(|(it, _)| it.key == replica.key));
         let is_separate = others.iter().all(|(other, earlier)| {
