@@ -71,6 +71,8 @@ struct SegmentGroup {
     bytes_written: u64,
     /// See [`CleanedSegment::first_changed`].
     first_changed: Option<Offset>,
+    /// Whether a message of format 0 or 1 was read.
+    has_legacy: bool,
     /// See [`CleanedSegment::tombstone_end`].
     tombstone_end: Offset,
 }
@@ -196,6 +198,7 @@ impl CleanerPass {
             writer,
             bytes_written: 0,
             first_changed,
+            has_legacy: false,
             tombstone_end: Offset::ZERO,
         };
         self.phase = Some(CleanerPhase::Writing(Box::new(group)));
@@ -249,6 +252,7 @@ impl CleanerPass {
         for batch in Batches::new(&bytes) {
             let batch = batch.map_err(|error| reader.corrupt(reader.chunk_position(), &error))?;
             position += batch.bytes().len();
+            group.has_legacy |= batch.header.is_legacy();
             let starts_epoch = self.view.epoch_starts.binary_search(&batch.header.base_offset).is_ok();
             let (start, is_boundary) = (out.len(), starts_epoch || ends_group && position == bytes.len());
             let result = filter.filter(&batch, &mut self.transactions, is_boundary, &mut out);
@@ -295,8 +299,14 @@ impl CleanerPass {
             return Ok(CleanerStep::Progress(0));
         };
         let sources = self.view.segments[group.sources].to_vec();
-        let cleaned =
-            group.writer.finish(sources, &self.view, group.tombstone_end, first_changed, aborted)?;
+        let cleaned = group.writer.finish(
+            sources,
+            &self.view,
+            group.has_legacy,
+            group.tombstone_end,
+            first_changed,
+            aborted,
+        )?;
         Ok(CleanerStep::Swap(Box::new(cleaned)))
     }
 

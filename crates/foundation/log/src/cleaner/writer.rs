@@ -38,6 +38,8 @@ pub struct CleanedSegment {
     pub(crate) start_offset: Offset,
     /// The leader epoch at that offset.
     pub(crate) start_epoch: Option<LeaderEpoch>,
+    /// Whether the replaced segments have messages of format 0 or 1, so that this one may end before them.
+    pub(crate) has_legacy: bool,
     /// The offset after the last tombstone or marker that it omits because of its age, or 0.
     pub tombstone_end: Offset,
     /// The offset of the first batch that it omits, rewrites or moves to an earlier segment. A merge counts because the
@@ -87,6 +89,7 @@ impl SegmentWriter {
         mut self,
         sources: Vec<SourceSegment>,
         view: &LogView,
+        has_legacy: bool,
         tombstone_end: Offset,
         first_changed: Offset,
         aborted: Vec<AbortedTxn>,
@@ -107,6 +110,7 @@ impl SegmentWriter {
             truncations: view.truncations,
             start_offset: view.start_offset,
             start_epoch: view.start_epoch,
+            has_legacy,
             tombstone_end,
             first_changed,
         })

@@ -1,16 +1,18 @@
 //! The offsets below which compaction may have removed the end of a segment, and tombstones or markers.
 //!
 //! A cleaned segment normally ends with a batch, if necessary an empty one, so recovery treats a gap after it
-//! as lost records. Message formats 0 and 1 have no empty batches. The manifest stores the end of such gaps.
-//! Release 0.4 stored it in a file of its own, which is still read.
+//! as lost records. Message formats 0 and 1 have no empty batches. Before the cleaner leaves such a gap, it
+//! therefore stores its end in a file, which Kafka ignores.
 
 use disk::{DirEntry, read_file, write_atomically};
 use model::Offset;
 
-use crate::dirs::log_dir::{COMPACTED_END_FILE, TOMBSTONE_END_FILE};
+use crate::dirs::log_dir::TOMBSTONE_END_FILE;
 use crate::error::LogError;
 use crate::partition::Log;
 
+/// The name of the file in the partition directory.
+pub const FILE_NAME: &str = crate::dirs::log_dir::COMPACTED_END_FILE;
 /// The file holds one decimal number.
 const FILE_BYTES_MAX: u64 = 64;
 
@@ -43,7 +45,7 @@ impl Log {
     }
 
     pub(super) fn read_compacted_end(&self, entries: &[DirEntry]) -> Result<Offset, LogError> {
-        Ok(self.read_offset_file(COMPACTED_END_FILE, entries)?.max(self.manifest.contents.compacted_end))
+        self.read_offset_file(FILE_NAME, entries)
     }
 
     /// Returns the stored offset, or 0 if `entries` has no such file or it is malformed.
@@ -57,6 +59,15 @@ impl Log {
             read => read.map_err(LogError::io("read", &path))?,
         };
         Ok(String::from_utf8_lossy(&bytes).trim().parse().map_or(Offset::ZERO, Offset::new))
+    }
+
+    /// Durably raises the stored offset to `end`.
+    pub(super) fn raise_compacted_end(&mut self, end: Offset) -> Result<(), LogError> {
+        let entries = self.disk.list(&self.dir).map_err(LogError::io("list", &self.dir))?;
+        if self.read_compacted_end(&entries)? >= end {
+            return Ok(());
+        }
+        self.write_offset_file(FILE_NAME, end)
     }
 
     fn write_offset_file(&mut self, name: &str, end: Offset) -> Result<(), LogError> {
