@@ -96,7 +96,10 @@ impl SegmentWriter {
             self.segment.write_indexes_as(self.disk.as_ref(), &self.dir, CLEANED_SUFFIX)?;
             self.disk.sync_dir(&self.dir)
         });
-        written.map_err(CleanerError::from_write(&self.path))?;
+        if let Err(error) = written.map_err(CleanerError::from_write(&self.path)) {
+            self.discard();
+            return Err(error);
+        }
         self.segment.unload_indexes();
         let Self { segment, dir, disk, .. } = self;
         Ok(CleanedSegment {
