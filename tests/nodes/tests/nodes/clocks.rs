@@ -143,7 +143,8 @@ fn a_future_timestamp_that_stops_retention_is_reported_as_a_wait() {
 fn old_records_that_arrive_before_the_clusters_time_is_known_go_to_the_trash() {
     run(async {
         let mut cluster = Cluster::start_configured(1, 2, "log.retention.check.interval.ms=1000\n").await;
-        // The clocks disagree, and the record has expired by both.
+        sleep(Duration::from_secs(60)).await;
+        // The clocks disagree, and the record has expired even without their jumps.
         for (id, error) in [(2, 2 * EIGHT_DAYS_MS), (1, EIGHT_DAYS_MS)] {
             cluster.stop(id).await;
             cluster.set_clock_error(id, error);
@@ -153,7 +154,7 @@ fn old_records_that_arrive_before_the_clusters_time_is_known_go_to_the_trash() {
         cluster.ready(1).await;
         cluster.ready(2).await;
         let client = cluster.client(1).await;
-        create_on(&client, "t", &[1], &[]).await;
+        create_on(&client, "t", &[1], &[("retention.ms", "30000")]).await;
         leader(&client, "t").await;
         assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
         sleep(10 * SETTLE).await;
