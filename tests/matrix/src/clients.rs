@@ -162,7 +162,7 @@ impl Clients {
 
     /// Returns the known state of a replica, without causing a read.
     pub async fn integrity(&self, node: i32, topic_id: Uuid, partition: i32) -> Result<ReplicaIntegrity> {
-        let request = DescribeReplica { topic_id, partition, start: 0, end: 0, verifies: false };
+        let request = DescribeReplica { topic_id, partition, start: 0, end: 0, verifies: false, peer: -1 };
         Ok(self.admin(node)?.invoke(request).await?.result?)
     }
 }

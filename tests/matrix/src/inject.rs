@@ -74,6 +74,8 @@ fn order(fault: Fault, segments: &mut [Segment]) {
         | F::ActiveOffset
         | F::ActiveLength
         | F::ActiveEpoch
+        | F::TailOffset
+        | F::TailEpoch
         | F::LastMissing
         | F::LastTruncated => segments.reverse(),
         _ => segments.rotate_left(1),
@@ -87,6 +89,7 @@ fn targets(fault: Fault, batches: &[Batch]) -> Vec<&[Batch]> {
         // Reads fail for a whole page of 4 KiB, and these segments are smaller.
         F::OldestMissing | F::MiddleMissing | F::LastMissing | F::ReadError => vec![batches],
         F::OldestTruncated | F::MiddleTruncated | F::LastTruncated => vec![&batches[batches.len() / 2..]],
+        F::TailOffset | F::TailEpoch => vec![&batches[batches.len() - 1..]],
         F::ZeroedBlock => batches[1..].chunks_exact(2).collect(),
         _ => batches[1..].chunks(1).collect(),
     }
@@ -112,6 +115,9 @@ fn apply(
         F::ClosedOffset | F::ActiveOffset => flip(start + OFFSET_BYTE)?,
         F::ClosedLength | F::ActiveLength => flip(start + LENGTH_BYTE)?,
         F::ClosedEpoch | F::ActiveEpoch => flip(start + EPOCH_BYTE)?,
+        // A higher value contradicts no other batch.
+        F::TailOffset => flip(start + OFFSET_BYTE - 1)?,
+        F::TailEpoch => flip(start + EPOCH_BYTE - 1)?,
         // The end of one batch and the header of the next.
         F::ZeroedBlock => file.write_at(&[0; 64], end - 16)?,
         F::ReadError => bed.fail_reads(node, path, start..end)?,

@@ -186,8 +186,10 @@ impl<T: Testbed> Scenario<T> {
     }
 
     async fn inject_faults(&mut self) -> Result<()> {
-        let (node, is_stopped) = (faulty_nodes(self.shared.role)[0], self.shared.state == NodeState::Stopped);
-        if is_stopped {
+        let (node, is_stopped) = (faulty_nodes(self.shared.role)[0], self.shared.state != NodeState::Running);
+        if self.shared.state == NodeState::Killed {
+            REPLICAS.into_iter().try_for_each(|it| self.bed.kill(it))?;
+        } else if is_stopped {
             self.stop_replicas().await?;
         }
         if self.shared.fault != Fault::RolledBack {

@@ -19,10 +19,11 @@ macro_rules! dimension {
 }
 
 dimension! {
-    /// The first eight flip one bit of a batch, in a closed or the active segment.
+    /// The first eight flip one bit of a batch, in a closed or the active segment. The last two raise a field of the
+    /// last batch, which is not synced.
     Fault: ClosedPayload ClosedOffset ClosedLength ClosedEpoch ActivePayload ActiveOffset ActiveLength ActiveEpoch
         ZeroedBlock ReadError OldestMissing MiddleMissing LastMissing OldestTruncated MiddleTruncated LastTruncated
-        ManifestMissing DirectoryMissing RolledBack
+        ManifestMissing DirectoryMissing RolledBack TailOffset TailEpoch
 }
 dimension! {
     /// The replica with the fault. With `Each`, all have it in different places, outside the compacted part.
@@ -30,7 +31,8 @@ dimension! {
 }
 dimension! {
     /// The state of the brokers at the fault. A running broker is killed for a rollback.
-    NodeState: Running Stopped
+    /// `Killed` is the state for the faults of the last batch.
+    NodeState: Running Stopped Killed
 }
 dimension! {
     /// The older segments of a `Migrated` log are in no manifest, as Kafka leaves them.
@@ -138,7 +140,9 @@ impl Case {
         let is_lost =
             self.role == Role::Each && matches!(self.fault, Fault::DirectoryMissing | Fault::RolledBack);
         let is_invalid = self.ends_compacted() && self.ends_tiered();
-        !is_lost && !is_invalid
+        let is_tail = matches!(self.fault, Fault::TailOffset | Fault::TailEpoch);
+        let is_lost = is_lost || (is_tail && self.role == Role::Each);
+        !is_lost && !is_invalid && is_tail == (self.state == NodeState::Killed)
     }
 
     /// Returns a number for each pair of its values.
@@ -176,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_filter_selects_all_cases_or_one() {
-        assert_eq!(matching("all").len(), (19 * 3 - 2) * 2 * (8 * 9 - 3));
+        assert_eq!(matching("all").len(), ((19 * 3 - 2) * 2 + 2 * 2) * (8 * 9 - 3));
         let case = product()[2];
         assert_eq!(matching(&case.to_string()), [case]);
     }

@@ -35,6 +35,7 @@ const REMOVE_OTHER_FILES: &[&str] = &[
     "cleaner/writer.rs",
     "dirs/clean_shutdown.rs",
     "dirs/running.rs",
+    "partition/announce.rs",
     "partition/closed.rs",
     "partition/compact.rs",
     "partition/open.rs",

@@ -102,12 +102,21 @@ impl MetadataApplier {
     }
 
     /// Returns a log loaded at startup whose records are from a leader epoch that its offline partition has not reached.
-    pub fn log_ahead_of(&self, image: &Image) -> Option<PathBuf> {
-        self.loaded.iter().find_map(|(name, loaded)| {
-            let log = loaded.log.as_ref().ok()?;
+    ///
+    /// If that is true of a single batch on this broker, and no other file has its epoch, it is recorded as damage instead.
+    pub fn log_ahead_of(&mut self, image: &Image) -> Option<PathBuf> {
+        let mut ahead = self.loaded.iter_mut().filter_map(|(name, loaded)| {
+            let log = loaded.log.as_mut().ok()?;
             let key = (log.topic_id()?, name.partition);
-            placement::is_ahead_of(image, key, log.last_fetched_epoch()?).then(|| loaded.path.clone())
-        })
+            placement::is_ahead_of(image, key, log.last_fetched_epoch()?).then_some((key, log))
+        });
+        let (key, log) = ahead.next()?;
+        if ahead.next().is_none()
+            && let Err(error) = log.reject_latest_epoch()
+        {
+            tracing::error!(dir = %log.dir().display(), %error, "cannot record a corrupt leader epoch as damage");
+        }
+        placement::is_ahead_of(image, key, log.last_fetched_epoch()?).then(|| log.dir().to_owned())
     }
 
     /// Applies one step. Its disk work is complete on return if it fits one round.

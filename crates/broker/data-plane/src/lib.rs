@@ -236,9 +236,11 @@ impl DataPlane {
 
     /// Returns a log that shows `image` to be older than the partitions. Call before the first metadata step.
     pub async fn log_ahead_of(&self, image: &metadata::Image) -> Option<std::path::PathBuf> {
-        let ahead = self.applier.lock().await.log_ahead_of(image)?;
         // A migration has checked the logs.
-        (!self.plane.trash.context.is_migrating()).then_some(ahead)
+        if self.plane.trash.context.is_migrating() {
+            return None;
+        }
+        self.applier.lock().await.log_ahead_of(image)
     }
 
     /// Applies a metadata step. Call once per step, in log order, and await each call.

@@ -76,6 +76,14 @@ pub(super) async fn examine(
             Ok(Comparison::Equal) => {}
             Ok(Comparison::Different(offsets)) => {
                 report.differences.push(Difference { partition: name.clone(), brokers: ids, offsets });
+                // Both brokers confirm and record it, for `kastle doctor` and for moves.
+                for (broker, peer) in [(&mut *first.broker, ids[1]), (&mut *other.broker, ids[0])] {
+                    let recorded =
+                        broker.invoke(DescribeReplica { peer, ..request(key, &(0..0), false) }).await;
+                    if let Err(error) = recorded {
+                        report.skip(broker.id, Some(&name), SkipReason::Failed(error));
+                    }
+                }
             }
             Ok(Comparison::Unknown) => report.skip(ids[1], Some(&name), SkipReason::NotComparable(ids[0])),
             Err(error) => report.skip(ids[1], Some(&name), SkipReason::Failed(error)),
@@ -130,7 +138,7 @@ async fn are_equal(
 }
 
 fn request((topic_id, partition): (TopicId, i32), offsets: &Range<i64>, verifies: bool) -> DescribeReplica {
-    DescribeReplica { topic_id, partition, start: offsets.start, end: offsets.end, verifies }
+    DescribeReplica { topic_id, partition, start: offsets.start, end: offsets.end, verifies, peer: -1 }
 }
 
 impl Replica<'_> {

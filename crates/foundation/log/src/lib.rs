@@ -13,6 +13,7 @@ pub mod epochs;
 mod error;
 pub mod index;
 pub mod integrity;
+mod intents;
 mod local_host;
 mod log_end;
 mod manifest;

@@ -14,6 +14,7 @@
 //!   unknown.
 //! - Running out of file descriptors does not poison the log. The call had no effect and can be retried.
 
+mod announce;
 mod append;
 mod arrivals;
 mod closed;
@@ -52,6 +53,7 @@ use removal::Arrivals;
 
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
+use crate::intents::IntentState;
 use crate::manifest::{ManifestFile, ManifestWrite};
 use crate::options::LogConfig;
 use crate::partition_metadata;
@@ -180,6 +182,7 @@ pub struct Log {
     /// Descriptions of the corrupt files that were repaired or discarded.
     repairs: Vec<String>,
     manifest: Box<ManifestFile>,
+    intents: Box<IntentState>,
 }
 
 /// The files to sync to make all records below `end` durable. The sync runs without the log's lock.
@@ -432,6 +435,7 @@ impl Log {
         }
         self.write_txn_index_checksums()?;
         self.store_manifest()?;
+        self.discard_intents()?;
         self.release();
         Ok(())
     }

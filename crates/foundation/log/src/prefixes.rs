@@ -14,7 +14,7 @@ use model::{PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use crate::checkpoint::{self, CheckpointOffsets, RECOVERY_POINT};
 use crate::dirs::RunningMarker;
-use crate::dirs::log_dir::{DirName, MANIFEST_FILE};
+use crate::dirs::log_dir::{DirName, INTENTS_FILE, MANIFEST_FILE};
 use crate::manifest::{read_checksummed, with_checksum};
 use crate::summary::{Fields, SegmentSummary};
 
@@ -93,16 +93,18 @@ fn parse_line(line: &str) -> Option<(TopicPartition, SyncedPrefix)> {
     Some((TopicPartition { topic, partition }, SyncedPrefix { topic_id, generation, summary }))
 }
 
-/// Durably removes the manifests of the logs in `dir` and in its trash.
+/// Durably removes the manifests and the append intents of the logs in `dir` and in its trash.
 fn discard_manifests(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     for entry in disk.list(dir)?.iter().filter(|it| it.is_dir) {
-        let (log, path) = (dir.join(&entry.name), dir.join(&entry.name).join(MANIFEST_FILE));
+        let log = dir.join(&entry.name);
         if DirName::parse(&entry.name) == DirName::Trash {
             discard_manifests(disk, &log)?;
-        } else if crate::dirs::log_dir::partition_of(&entry.name).is_some()
-            && disk.exists(&path).unwrap_or(false)
-        {
-            disk.remove_file(&path).and_then(|()| disk.sync_dir(&log))?;
+        } else if crate::dirs::log_dir::partition_of(&entry.name).is_some() {
+            for path in [MANIFEST_FILE, INTENTS_FILE].map(|it| log.join(it)) {
+                if disk.exists(&path).unwrap_or(false) {
+                    disk.remove_file(&path).and_then(|()| disk.sync_dir(&log))?;
+                }
+            }
         }
     }
     Ok(())

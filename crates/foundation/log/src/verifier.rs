@@ -61,6 +61,10 @@ pub(crate) struct SegmentView {
     pub size: u32,
     pub expected: Option<SegmentSummary>,
     pub epochs: LeaderEpochCache,
+    /// The positions that are known to be corrupt.
+    pub corrupt: Vec<Range<u32>>,
+    /// The segment and the position of a batch that contradicts the [intents](crate::intents).
+    pub rejected: Option<(Offset, u32)>,
 }
 
 /// A verification in progress.
@@ -192,6 +196,9 @@ impl Verifier {
         if !self.can_follow(&header, next, follows_damage) || (follows_damage && first <= next) {
             return;
         }
+        if self.view.rejected == Some((self.view.offsets.start, position)) || self.remains_corrupt(&batch) {
+            return;
+        }
         let following = reader.header(batch.end());
         if let Some(following) = following.filter(|it| (next..header.next_offset()).contains(&it.base_offset))
             && header.base_offset > next
@@ -223,6 +230,18 @@ impl Verifier {
                 !follows_damage
             } else {
                 header.base_offset > next && may_skip
+            }
+    }
+
+    /// Whether an unlisted batch in known damage contradicts the epoch cache. Its CRC cannot show that it is intact again.
+    fn remains_corrupt(&self, batch: &FileBatch) -> bool {
+        let (header, epochs) = (&batch.header, &self.view.epochs);
+        self.view.corrupt.iter().any(|it| it.contains(&batch.position))
+            && header.base_offset >= self.check.covered_end()
+            && !header.is_legacy()
+            && match epochs.epoch_for_offset(header.last_offset()) {
+                Some(cached) => cached != header.leader_epoch,
+                None => epochs.iter().next().is_none_or(|(first, _)| first < header.leader_epoch),
             }
     }
 

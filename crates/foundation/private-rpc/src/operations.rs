@@ -142,8 +142,9 @@ operations! {
         /// completes its last segment.
         120 VerifyReplicas { topic_id: Uuid, cursor: Option<VerifyCursor> } -> VerifyProgress, needs Cluster(Alter);
         /// Returns a replica's damage, and the digest of the first comparable part of a range. `verifies` first verifies
-        /// the segments at the ends of that part.
-        121 DescribeReplica { topic_id: Uuid, partition: i32, start: i64, end: i64, verifies: bool } -> ReplicaIntegrity,
+        /// the segments at the ends of that part. Unless `peer` is -1, the broker first compares its replica with that
+        /// broker's, and records a difference.
+        121 DescribeReplica { topic_id: Uuid, partition: i32, start: i64, end: i64, verifies: bool, peer: i32 } -> ReplicaIntegrity,
             needs DiagnosisOrClusterAction;
         /// Returns the state of this broker's replica, in any role, and the first batches of `offsets`, which may be
         /// empty. `verifies` has it verify their whole segment first.

@@ -57,7 +57,7 @@ impl ReplicaLogs {
 }
 
 /// Returns the log end with which the running incarnation of an unconfirmed replica has registered. It may have fetched
-/// since, but nothing has been committed.
+/// since, but nothing has been committed. An end in an epoch that was never issued is corrupt, and is ignored.
 pub(crate) fn registered_end(
     image: &Image,
     partition: &PartitionRegistration,
@@ -68,7 +68,8 @@ pub(crate) fn registered_end(
         epoch: LeaderEpoch::from_wire(log.leader_epoch),
         offset: Offset::from_wire(log.end_offset)?,
     };
-    (image.broker(node)?.incarnation == log.incarnation_id).then_some(end)
+    (image.broker(node)?.incarnation == log.incarnation_id && end.epoch <= Some(partition.leader_epoch))
+        .then_some(end)
 }
 
 /// Returns the replica with the latest leader epoch in its log, and then with the longest log (KIP-966). Of equal

@@ -1,6 +1,7 @@
 //! Replica convergence after truncation, DeleteRecords, retention, reassignment and disk failures.
 
 mod elections;
+mod last_batch;
 mod rollbacks;
 
 use std::path::Path;

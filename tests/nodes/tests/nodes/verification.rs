@@ -214,16 +214,31 @@ fn the_command_reports_damage_once_and_names_a_broker_that_is_down() {
 }
 
 #[test]
-fn the_command_locates_a_difference_and_two_reassignments_end_it() {
+fn the_command_locates_a_difference_that_stops_a_move_until_a_replica_is_replaced() {
     run(async {
         let (mut cluster, _) = start(&[2, 3], "").await;
         plant_difference(&mut cluster).await;
         let found = verify(&cluster).await.differences;
         assert!(matches!(&found[..], [it] if it.brokers == [2, 3] && it.offsets == (1..2)), "{found:?}");
-        for replicas in [&[2][..], &[2, 3]] {
-            reassign(&cluster.client(1).await, "t", replicas).await;
-            sleep(Duration::from_secs(30)).await;
+        for node in [2, 3] {
+            assert_eq!(faults(&cluster, node).await, [fault_kind::REPLICAS_DIFFER]);
         }
+        // The move finds the difference again after a restart.
+        cluster.stop(3).await;
+        cluster.boot(3).await;
+        sleep(Duration::from_secs(30)).await;
+        let client = cluster.client(1).await;
+        reassign(&client, "t", &[3]).await;
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(leader_and_isr(&client, "t").await, "2 [2, 3]");
+        assert!(faults(&cluster, 3).await.contains(&fault_kind::MOVE_WAITING));
+        cluster.stop(3).await;
+        cluster.disk(3).remove_dir_all(Path::new(LOG)).expect("it exists");
+        cluster.boot(3).await;
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(leader_and_isr(&client, "t").await, "3 [3]");
+        let (_, id) = leader(&client, "t").await;
+        assert!(fetch(&cluster.client(3).await, id, 1, 0).await.starts_with("@1 a"));
         let report = verify(&cluster).await;
         assert!(report.differences.is_empty() && report.skipped.is_empty(), "{report:?}");
     });

@@ -8,6 +8,7 @@ use checker::invariants::is_compacted;
 use checker::replicas::{BatchIdentity, ReplicaContents, SegmentFiles};
 use checker::view::PartitionId;
 use disk::Disk;
+use log::integrity::INTENTS_FILE;
 use model::{NodeId, Offset, TopicPartition};
 use server::{PartitionInspection, VersionedImage};
 
@@ -141,6 +142,15 @@ pub fn recovery_point(machine: &Machine, dir: &Path, name: &TopicPartition) -> O
     let bytes = machine.disk.read(&dir.with_file_name("recovery-point-offset-checkpoint")).ok()?;
     let (text, prefix) = (String::from_utf8(bytes).ok()?, format!("{} {} ", name.topic, name.partition));
     text.lines().find_map(|line| line.strip_prefix(prefix.as_str())?.parse().ok()).map(Offset::new)
+}
+
+/// Whether recovery can check the last batch of `segment`. It cannot after a full disk, or while the log copies gaps.
+pub fn has_complete_intents(machine: &Machine, segment: &Path) -> bool {
+    let marker =
+        segment.parent().and_then(|dir| machine.disk.read(&dir.with_file_name(".kastle_running")).ok());
+    let intents = machine.disk.read(&segment.with_file_name(INTENTS_FILE));
+    marker.is_some_and(|it| !it.is_empty())
+        && intents.is_ok_and(|it| String::from_utf8_lossy(&it).contains("false"))
 }
 
 /// Passes if a node's metadata log is valid. The invariants compare it with the other nodes' logs.

@@ -33,11 +33,20 @@ kinds! {
     DirectoryMissing = "directory-missing",
     /// One node or all are killed, and one returns with an older snapshot of its log directory.
     RolledBack = "rolled-back",
+    /// A node is killed, and a bit flips in the base offset of its last committed batch, which is not synced.
+    TailOffsetBit = "tail-offset-bit",
+    /// The same, in the leader epoch.
+    TailEpochBit = "tail-epoch-bit",
 }
 
 impl DamageFault {
     /// The faults that `bit-flip` chooses from.
     pub const BITS: [Self; 4] = [Self::PayloadBit, Self::OffsetBit, Self::LengthBit, Self::EpochBit];
+
+    /// Whether it changes the last batch of a killed node.
+    pub fn is_in_tail(self) -> bool {
+        matches!(self, Self::TailOffsetBit | Self::TailEpochBit)
+    }
 
     /// Whether it changes bytes of a segment, and leaves all names and sizes as they are.
     pub fn is_in_place(self) -> bool {

@@ -62,14 +62,17 @@ impl TargetLog {
         let mut edits = vec![match fault {
             DamageFault::PayloadBit | DamageFault::SourceAltered => flip_payload(batch, rng),
             DamageFault::LengthBit => flip(LENGTH_END, false),
-            DamageFault::OffsetBit => {
+            DamageFault::OffsetBit | DamageFault::TailOffsetBit => {
                 (offsets, altered) = (None, Some((Offset::new(base.get() ^ (1_i64 << bit)), epoch, crc)));
-                flip(OFFSET_END, true)
+                flip(OFFSET_END, !fault.is_in_tail())
             }
-            DamageFault::EpochBit | DamageFault::CachedEpochBit | DamageFault::TwoBits => {
+            DamageFault::EpochBit
+            | DamageFault::CachedEpochBit
+            | DamageFault::TwoBits
+            | DamageFault::TailEpochBit => {
                 (offsets, altered) =
                     (None, Some((base, LeaderEpoch::new(epoch.get() ^ (1_i32 << bit)), crc)));
-                flip(EPOCH_END, fault != DamageFault::CachedEpochBit)
+                flip(EPOCH_END, fault != DamageFault::CachedEpochBit && !fault.is_in_tail())
             }
             DamageFault::ZeroedBlock => {
                 let last = batches[(index + rng.usize(..3)).min(batches.len() - 1)];
@@ -107,6 +110,9 @@ impl TargetLog {
 
     /// Returns the suitable batches of the oldest, the last or any segment.
     fn choose_segment(&self, fault: DamageFault, rng: &mut Rng) -> Option<Vec<&StoredBatch>> {
+        if fault.is_in_tail() {
+            return self.batches.last().filter(|it| it.offsets.start >= self.synced_end).map(|it| vec![it]);
+        }
         let mut batches = Vec::from_iter(self.batches.iter().filter(|it| match fault {
             DamageFault::OffsetBit
             | DamageFault::EpochBit

@@ -46,8 +46,8 @@ impl Nemesis {
         }
         let before = ReplicaStates::of(&cluster)?;
         let alters_cache = matches!(fault, DamageFault::CachedEpochBit | DamageFault::SourceAltered);
-        let is_stopped = !alters_cache && self.rng.u8(..5) < 2;
-        if is_stopped && self.rng.bool() {
+        let is_stopped = fault.is_in_tail() || (!alters_cache && self.rng.u8(..5) < 2);
+        if fault.is_in_tail() || (is_stopped && self.rng.bool()) {
             cluster.kill(node);
         } else if is_stopped {
             cluster.stop(node, STOP_TIMEOUT).await;
@@ -133,6 +133,9 @@ impl Nemesis {
         }
         let plan =
             target_log(&cluster, replica, own, other_copy(now, replica)?)?.plan(fault, &mut self.rng)?;
+        if fault.is_in_tail() && !files::has_complete_intents(cluster.machine(replica.node), &plan.path) {
+            return None;
+        }
         let allows_two = plan.offsets.is_some() && state.isr.len() == 3 && !is_compacted(&name);
         if fault == DamageFault::SourceAltered && !allows_two {
             return None;

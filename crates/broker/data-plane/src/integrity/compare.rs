@@ -21,7 +21,7 @@ use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
 
 /// The peer may read two segments.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for a truncation or a metadata change in progress, before a difference is confirmed.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
 
@@ -39,20 +39,42 @@ pub(super) async fn with_peer(
     peers: &BrokerConnections,
 ) {
     let Some(peer) = choose_peer(plane, partition) else { return };
-    let mut compared = compare(plane, partition, (peers, peer), false).await;
-    if matches!(compared, Some((_, false))) {
+    differs_from(plane, partition, (peers, peer), REQUEST_TIMEOUT).await;
+}
+
+/// Compares a replica with the one on `peer`, records the result, and returns whether they are known to differ. `limit` is
+/// the time to find a difference, and excludes its confirmation.
+pub(super) async fn differs_from(
+    plane: &Arc<PlaneState>,
+    partition: &Arc<Partition>,
+    (peers, peer): (&BrokerConnections, NodeId),
+    limit: Duration,
+) -> bool {
+    let first = Box::pin(compare(plane, partition, (peers, peer), false));
+    let mut compared = timeout(limit, first).await.ok().flatten();
+    let is_known = differing_peer(&partition.peek()) == Some(peer);
+    if matches!(compared, Some((_, false))) && !is_known {
         sleep(CONFIRMATION_DELAY).await;
         compared = compare(plane, partition, (peers, peer), true).await;
     }
-    let Some((offsets, is_equal)) = compared else { return };
-    if !is_equal {
-        tracing::error!(
-            partition = %partition.name, %peer, from = %offsets.start, end = %offsets.end,
-            "intact replicas have different records at equal offsets; run `kastle doctor`"
-        );
-        plane.integrity.stats().differences += 1;
+    let Some((offsets, is_equal)) = compared else { return is_known };
+    if is_equal {
+        partition.peek().faults.difference.take_if(|it| it.0 == peer);
+        return false;
     }
-    partition.peek().faults.difference = (!is_equal).then_some((peer, offsets));
+    tracing::error!(
+        partition = %partition.name, %peer, from = %offsets.start, end = %offsets.end,
+        "intact replicas have different records at equal offsets; run `kastle doctor`"
+    );
+    plane.integrity.stats().differences += 1;
+    partition.peek().faults.difference = Some((peer, offsets));
+    true
+}
+
+/// Returns the replica that is known to differ in records that this one still has.
+pub(super) fn differing_peer(state: &PartitionState) -> Option<NodeId> {
+    let (peer, offsets) = state.faults.difference.as_ref()?;
+    (offsets.end > state.log.as_ref()?.start_offset()).then_some(*peer)
 }
 
 /// Returns the digest of the first comparable part of `offsets`.
@@ -99,7 +121,7 @@ async fn compare(
 ) -> Option<(Range<Offset>, bool)> {
     let (_, offsets) = comparable(plane, partition, &partition.peek(), &WHOLE_LOG)?;
     let ((topic_id, index), start, end) = (partition.key, offsets.start.get(), offsets.end.get());
-    let request = DescribeReplica { topic_id, partition: index.get(), start, end, verifies };
+    let request = DescribeReplica { topic_id, partition: index.get(), start, end, verifies, peer: -1 };
     let sending = async {
         let published = plane.options.published.get();
         let connection = peers.connection(&published.image, peer).await.ok()?;

@@ -6,16 +6,17 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_link::BrokerConnections;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use log::{Log, LogError};
-use model::Offset;
+use model::{NodeId, Offset};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::integrity::gaps;
 use crate::integrity::segments::RangeVerification;
+use crate::integrity::{compare, gaps};
 use crate::partitions::durability;
 use crate::partitions::integrity::WHOLE_LOG;
 use crate::partitions::move_state::MoveVerification;
@@ -27,12 +28,17 @@ const CONCURRENCY: usize = 2;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// The interval at which leaders look for reassignments that the controller has left incomplete.
 const COMPLETION_INTERVAL: Duration = Duration::from_secs(15);
+/// The time for which a slow replica can delay its own removal by a comparison.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval at which replicas that differ are compared again.
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(30);
 
 struct VerificationTask {
     plane: Arc<PlaneState>,
     partition: Arc<Partition>,
     canceled: CancellationToken,
     permits: Arc<Semaphore>,
+    peers: Arc<BrokerConnections>,
 }
 
 /// Runs until the node stops.
@@ -43,6 +49,7 @@ pub async fn run(plane: Arc<PlaneState>) {
 
 async fn verify_queued(plane: &Arc<PlaneState>) {
     let permits = Arc::new(Semaphore::new(CONCURRENCY));
+    let peers = Arc::new(compare::connections(plane));
     let (mut queue, mut running) = (plane.integrity.moves.subscribe(), FuturesUnordered::new());
     loop {
         let mut queued = Vec::new();
@@ -53,8 +60,14 @@ async fn verify_queued(plane: &Arc<PlaneState>) {
         for (key, canceled) in queued {
             let Some(partition) = plane.partition(key) else { continue };
             running.push(
-                VerificationTask { plane: plane.clone(), partition, canceled, permits: permits.clone() }
-                    .run(),
+                VerificationTask {
+                    plane: plane.clone(),
+                    partition,
+                    canceled,
+                    permits: permits.clone(),
+                    peers: peers.clone(),
+                }
+                .run(),
             );
         }
         tokio::select! {
@@ -121,12 +134,37 @@ impl VerificationTask {
         if self.partition.peek().lacks_oldest_records() {
             return Err("the oldest segments are missing".to_owned());
         }
+        while let Some(peer) = Box::pin(self.find_difference()).await {
+            let reason = format!("the replica differs from that of broker {peer}, which would be removed");
+            self.update(|it| it.error = Some(reason));
+            sleep(COMPARISON_INTERVAL).await;
+        }
         let _permit = self.permits.acquire().await;
         let end = self.partition.peek().log.as_ref().map_or(Offset::ZERO, Log::end_offset);
         let synced = durability::sync_to(&self.plane, &self.partition, end).await;
         synced.map_err(|error| format!("cannot sync the log: {error}"))?;
         self.update(|it| it.is_done = true);
         Ok(())
+    }
+
+    /// Returns a replica that the move would remove, and that may have the only copy of some records.
+    async fn find_difference(&self) -> Option<NodeId> {
+        let Self { plane, partition, peers, .. } = self;
+        let removed = partition.peek().moving.as_ref()?.replaced_by(plane.options.node);
+        for peer in removed {
+            let Some(is_fenced) = plane.options.published.get().image.broker(peer).map(|it| it.fenced) else {
+                continue;
+            };
+            let differs = if is_fenced {
+                compare::differing_peer(&partition.peek()) == Some(peer)
+            } else {
+                compare::differs_from(plane, partition, (peers.as_ref(), peer), COMPARISON_TIMEOUT).await
+            };
+            if differs && self.is_hosted() {
+                return Some(peer);
+            }
+        }
+        None
     }
 
     /// Waits until a gap can be decided, because in a copy it would pass for compaction. Returns the reason for the wait.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use log::integrity::Integrity;
 use log::{Log, LogError};
-use model::{ErrorCode, Offset, PartitionIndex, TopicId};
+use model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicId};
 use private_rpc::operations::{
     DamagedRange, DescribeReplica, ReplicaIntegrity, VerifyCursor, VerifyProgress,
 };
@@ -70,6 +70,16 @@ impl DataPlane {
     pub async fn describe_replica(&self, request: DescribeReplica) -> Result<ReplicaIntegrity, ErrorCode> {
         let key = (request.topic_id, PartitionIndex::new(request.partition));
         let partition = self.plane.partition(key).ok_or(ErrorCode::ReplicaNotAvailable)?;
+        if request.peer >= 0 {
+            let (peers, peer) = (compare::connections(&self.plane), NodeId::new(request.peer));
+            Box::pin(compare::differs_from(
+                &self.plane,
+                &partition,
+                (&peers, peer),
+                compare::REQUEST_TIMEOUT,
+            ))
+            .await;
+        }
         let offsets = Offset::new(request.start)..Offset::new(request.end);
         let digest = compare::digest(&self.plane, &partition, offsets, request.verifies).await;
         let state = partition.peek();

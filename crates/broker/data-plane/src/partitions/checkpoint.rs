@@ -31,6 +31,12 @@ fn collect_entries(
         {
             offsets[dir] = Err(error);
         }
+        if name == HIGH_WATERMARK
+            && !plane.dirs.failed.contains(dir)
+            && let Some(log) = &mut state.log
+        {
+            log.announce_end_of_gaps();
+        }
         let Some(log) = &state.log else { continue };
         if name == RECOVERY_POINT {
             prefixes[dir].extend(log.synced_prefix().map(|it| (partition.name.clone(), it)));

@@ -2,6 +2,7 @@
 //!
 //! - A leader sends only verified segments to a follower that copies the whole log. Other followers never wait.
 //! - A remaining ISR member verifies and syncs its log, and reports that. The controller then removes the old replicas.
+//!   It reports nothing while it is known to differ from one of them.
 //!
 //! One verification serves both purposes, and is valid for one reassignment.
 
@@ -71,6 +72,12 @@ impl MoveState {
     /// Whether the reassignment adds a replica on `node`.
     pub fn is_adding(&self, node: NodeId) -> bool {
         self.reassignment.as_ref().is_some_and(|it| it.adding.contains(&node))
+    }
+
+    /// Returns the replicas that the reassignment removes, if the one on `node` remains.
+    pub fn replaced_by(&self, node: NodeId) -> Vec<NodeId> {
+        let reassignment = self.reassignment.as_ref().filter(|it| !it.removing.contains(&node));
+        reassignment.map(|it| it.removing.clone()).unwrap_or_default()
     }
 
     /// Records that `follower` copies the whole log. Returns whether that is new.

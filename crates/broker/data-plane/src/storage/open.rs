@@ -363,6 +363,7 @@ fn collect(
         let at = |lines: &CheckpointOffsets| lines.get(&partition).copied().unwrap_or(Offset::ZERO);
         let opening = RecoveryParams {
             clean_shutdown: load_options.was_clean,
+            was_killed: !load_options.was_clean && !load_options.lost_power,
             recovery_point: at(recovery),
             start_offset: at(start),
             verifies_start: true,

@@ -23,6 +23,8 @@ use crate::{epochs, partition_metadata, transactions};
 pub const MOVED_AWAY: &str = "moved-away";
 /// The file that lists the batches that a log must have.
 pub const MANIFEST_FILE: &str = "kastle-manifest";
+/// The file that announces the leader epochs and the gaps of unsynced batches.
+pub const INTENTS_FILE: &str = "kastle-append-intents";
 /// The file in which a log stores the end of its compacted range.
 pub(crate) const COMPACTED_END_FILE: &str = "kastle-compacted-end";
 /// The file in which a log stores the offset after its last removed tombstone or marker.
@@ -225,6 +227,7 @@ pub(crate) fn is_log_file(name: &str) -> bool {
         MOVED_AWAY,
         COMPACTED_END_FILE,
         MANIFEST_FILE,
+        INTENTS_FILE,
         TOMBSTONE_END_FILE,
         RESTORED_FILE,
         ARRIVALS_FILE,

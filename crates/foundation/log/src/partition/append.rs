@@ -296,6 +296,7 @@ impl Log {
         if has_markers {
             self.load_txn_index(self.segments.len() - 1)?;
         }
+        self.announce(headers)?;
         self.write_bytes(parts, bytes, now)?;
         let (offset, segment) = (self.end_offset, self.active_segment_mut());
         segment.recent_writes.push(offset, segment.size);

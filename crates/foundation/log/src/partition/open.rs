@@ -10,6 +10,7 @@
 //! leader keeps what it has. Anywhere else records were lost, and the log is truncated at the gap.
 //!
 //! A bad batch that is known to have been complete is [damage](crate::integrity), and truncates nothing.
+//! A batch is also bad if its base offset or leader epoch contradicts the [intents](crate::intents).
 //!
 //! Removed records go to the [trash](crate::trash). A torn write goes there only during a migration.
 
@@ -44,6 +45,8 @@ use crate::trash::remove::{self, Clearance};
 pub struct RecoveryParams {
     /// Whether the node shut down cleanly, so that file sizes and indexes can be trusted.
     pub clean_shutdown: bool,
+    /// Whether only the process stopped, so that no unsynced write was lost.
+    pub was_killed: bool,
     /// From `recovery-point-offset-checkpoint`. All records below it were synced.
     pub recovery_point: Offset,
     /// From `log-start-offset-checkpoint`. Records below it are not served.
@@ -139,6 +142,7 @@ impl Log {
         let topic_id = partition_metadata::read(disk.as_ref(), &dir, &entries)?;
         let mut log = Self::empty(disk, dir, config, topic_id);
         log.trash = trash;
+        log.load_intents(&entries)?;
         let entries = log.load_manifest(entries, &params)?;
         log.load_arrivals(&entries);
         log.load_tombstone_end(&entries)?;
@@ -161,7 +165,10 @@ impl Log {
         if entries.iter().any(|entry| entry.name == transactions::CHECKSUMS_FILE) {
             log.load_txn_index_checksums()?;
         }
+        let unsynced = params.recovery_point.max(params.first_dirty);
+        log.begin_intent_check(unsynced, params.was_killed);
         let (report, rescanned) = log.recover(params)?;
+        log.end_intent_check();
         let report = missing_tail.or_else(|| log.report_damaged_tail(&params)).or(report);
         log.start_offset = params.start_offset.clamp(log.segments[0].base_offset, log.end_offset);
         if matches!(epochs_error, Some(EpochCheckpointError::Missing))
@@ -225,6 +232,7 @@ impl Log {
             tombstone_end: Offset::ZERO,
             repairs: Vec::new(),
             manifest: Box::default(),
+            intents: Box::default(),
         }
     }
 
@@ -373,6 +381,11 @@ impl Log {
                     overlap_epoch,
                     ..SegmentCorruption::new(file_batch.position, reason)
                 }));
+            }
+            if position == 0
+                && let Some(reason) = self.check_intents(index, &file_batch, end)?
+            {
+                return Ok(Some(SegmentCorruption::new(file_batch.position, reason)));
             }
             self.index_recovered_batch(index, &file_batch, end);
             check.push(&file_batch.header);

@@ -142,6 +142,7 @@ impl Log {
             repair.staged[0].summary = self.segments[range.start].summary;
             repair.staged[0].damage.clone_from(&repair.kept);
         }
+        self.discard_intents()?;
         let clearance = self.clear_damaged(range.clone(), disposal)?;
         let committed = self.commit_repair(&repair, range.clone());
         // After any other error the manifest may name the staged files, so they must stay.

@@ -232,6 +232,13 @@ impl Log {
             size: segment.size,
             expected: self.expected_summary(index),
             epochs: self.epochs.clone(),
+            corrupt: segment
+                .damage
+                .iter()
+                .filter(|it| it.cause == DamageCause::Corrupt)
+                .map(|it| it.span.clone())
+                .collect(),
+            rejected: self.intents.check.and_then(|it| it.rejected),
         }
     }
 

@@ -199,7 +199,10 @@ fn integrity() -> Vec<Sample> {
     };
     vec![
         sample(VerifyReplicas { topic_id, cursor }, with!(VerifyProgress { verified_bytes: 3 })),
-        sample(DescribeReplica { topic_id, partition: 1, start: 2, end: 3, verifies: true }, replica),
+        sample(
+            DescribeReplica { topic_id, partition: 1, start: 2, end: 3, verifies: true, peer: 4 },
+            replica,
+        ),
     ]
 }
 

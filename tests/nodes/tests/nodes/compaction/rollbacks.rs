@@ -161,7 +161,8 @@ fn segments_that_an_earlier_release_deleted_and_compacted_are_not_damage() {
             let progress =
                 client.invoke(VerifyReplicas { topic_id, cursor: None }).await.expect("a response");
             assert!(progress.next.is_none() && progress.errors.is_empty(), "{progress:?}");
-            let request = DescribeReplica { topic_id, partition: 0, start: 0, end: 0, verifies: false };
+            let request =
+                DescribeReplica { topic_id, partition: 0, start: 0, end: 0, verifies: false, peer: -1 };
             let state = client.invoke(request).await.expect("a replica");
             assert_eq!((state.is_verified, state.damage.is_empty()), (drops_line, drops_line), "{state:?}");
             if drops_line {

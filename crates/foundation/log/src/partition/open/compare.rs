@@ -80,9 +80,9 @@ impl Log {
     /// Kafka preallocates the active segment's offset index when it loads a log, and trims it when it closes the log.
     fn withdraw_after_kafka(&mut self, entries: &[DirEntry]) -> Result<(), LogError> {
         let last = entries.iter().filter_map(|it| parse_name(&it.name, LOG_SUFFIX)).max();
-        // A log that never rolled was not compacted, and costs no IO.
-        let Some(base) = last.filter(|it| *it > Offset::ZERO && self.manifest.contents.end() > Offset::ZERO)
-        else {
+        // A closed log that never rolled has no intents, was not compacted, and costs no IO.
+        let may_be_compacted = last > Some(Offset::ZERO) && self.manifest.contents.end() > Offset::ZERO;
+        let Some(base) = last.filter(|_| may_be_compacted || self.intents.announced.is_some()) else {
             return Ok(());
         };
         let path = self.dir.join(file_name(base, INDEX_SUFFIX));
@@ -99,6 +99,7 @@ impl Log {
         if index.read_at(&mut entry, len - INDEX_ENTRY_BYTES).is_err() || u64::from_be_bytes(entry) != 0 {
             return Ok(());
         }
+        self.discard_intents()?;
         self.withdraw(|manifest| {
             manifest.segments.clear();
             manifest.damage.clear();

@@ -2,6 +2,7 @@
 
 mod crashes;
 mod damaged;
+mod unsynced;
 
 use std::ops::Range;
 

@@ -31,9 +31,10 @@ fn partition(cluster: &TestCluster) -> &PartitionRegistration {
 }
 
 /// Applies an event like `f1`: broker 1 is `f`enced or `u`nfenced, or registers after a `c`lean stop, a `k`ill or a
-/// `p`ower loss, or is `h`ung. With `k1@10`, its registration has the log end 10.
+/// `p`ower loss, or is `h`ung. With `k1@10`, its registration has the log end 10, and with `k1@7/10` also the epoch 7.
 fn apply(cluster: &mut TestCluster, event: &str) {
     let (event, end) = event.split_once('@').unwrap_or((event, ""));
+    let (epoch, end) = end.split_once('/').unwrap_or(("5", end));
     let (kind, node) = event.split_at(1);
     let (node, mut records) = (node.parse().expect("an ID"), Vec::new());
     match kind {
@@ -59,7 +60,7 @@ fn apply(cluster: &mut TestCluster, event: &str) {
                 partition: PartitionIndex::new(0),
             };
             let end = end.parse::<i64>().ok().map(|end| {
-                let (epoch, offset) = (Some(LeaderEpoch::new(5)), Offset::new(end));
+                let (epoch, offset) = (epoch.parse().ok().map(LeaderEpoch::new), Offset::new(end));
                 (&log.topic, ReportedLogEnd { partition: log.partition, topic_id: None, epoch, offset })
             });
             let inventory = Inventory::new(&[&log], Coverage::Complete)
@@ -217,6 +218,11 @@ fn latest_registered_log_ends_decide_without_queries() {
     check(2, "f3 f2 k2@20 c2@20 u2 k1@10 u1", "", "2");
     // The second incarnation has reported no log end.
     check(2, "f3 f2 k2@20 k2 u2 k1@10 u1", "", "1");
+}
+
+#[test]
+fn log_end_in_an_epoch_that_was_never_issued_is_not_ranked() {
+    check(2, "f3 f2 k1@69/10 u1 k2@20 u2", LOGS, "2");
 }
 
 #[test]

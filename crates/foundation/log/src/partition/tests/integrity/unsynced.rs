@@ -1,0 +1,105 @@
+//! Tests of the base offsets and leader epochs of batches that were never synced.
+
+use super::*;
+use crate::integrity::INTENTS_FILE;
+
+/// Returns a log with a batch of two records for each epoch.
+fn written(disk: &MemDisk, epochs: &[i32]) -> Log {
+    let mut log = new_log(disk, 10_000);
+    epochs.iter().for_each(|it| append(&mut log, 2, *it).expect("no fault"));
+    log
+}
+
+fn kill(log: &Log, committed: i64) -> Log {
+    restart(
+        log,
+        RecoveryParams { was_killed: true, high_watermark: Offset::new(committed), ..checkpoint(log) },
+    )
+}
+
+fn follow(log: &mut Log, base: i64) {
+    let mut bytes = batch(base, 2);
+    records::batch::patch::set_offset_and_epoch(&mut bytes, Offset::new(base), LeaderEpoch::new(0));
+    log.append_as_follower(&bytes, Timestamp::new(0)).expect("no fault");
+}
+
+#[test]
+fn a_flipped_offset_or_epoch_is_treated_like_a_wrong_crc_after_a_kill() {
+    let flips = [(7, 1), (7, 64), (5, 1), (15, 1), (15, 64)];
+    for (epochs, offset) in [([0, 0, 0], 4), ([0, 0, 1], 4), ([0, 0, 1], 2), ([0, 0, 0], 0)] {
+        for (byte, bits) in flips {
+            let open = |committed| {
+                let disk = MemDisk::new();
+                let mut log = written(&disk, &epochs);
+                inject(&disk, &mut log, offset, Fault::Flip(byte, bits));
+                kill(&log, committed)
+            };
+            let case = format!("{epochs:?}, offset {offset}, byte {byte}, bits {bits}");
+            assert_eq!(open(offset).end_offset().get(), offset, "{case}");
+            let mut log = open(6);
+            assert_eq!((log.end_offset().get(), damage(&log)), (6, vec![(offset, offset + 2)]), "{case}");
+            assert_eq!(log.latest_epoch(), Some(LeaderEpoch::new(epochs[2])), "{case}");
+            log = restart(&log, checkpoint(&log));
+            assert_eq!(verify(&mut log), [(offset, offset + 2)], "{case}");
+            repair(&mut log, &mut [written(&MemDisk::new(), &epochs)], RepairScope::Ranges)
+                .expect("repaired");
+            assert_contains(&mut log, 0, 6);
+        }
+    }
+}
+
+#[test]
+fn outdated_intents_truncate_nothing() {
+    // A power loss has undone the last write of the file, or a backup has replaced it.
+    for (was_killed, batches) in [(false, 1), (true, 2)] {
+        let disk = MemDisk::new();
+        let mut log = written(&disk, &[0]);
+        let path = log.dir.join(INTENTS_FILE);
+        let old = disk::read_file(&disk, &path, 100).expect("exists");
+        (0..batches).for_each(|_| append(&mut log, 2, 1).expect("no fault"));
+        disk::write_atomically(&disk, &path, &old).expect("no fault");
+        let log = restart(&log, RecoveryParams { was_killed, ..checkpoint(&log) });
+        assert_contains(&mut kill(&log, 0), 0, 2 + 2 * batches);
+    }
+}
+
+#[test]
+fn an_older_epoch_may_follow_a_truncation() {
+    let mut log = written(&MemDisk::new(), &[0, 5, 7]);
+    log.truncate_to(Offset::new(2)).expect("no fault");
+    append(&mut log, 2, 3).expect("no fault");
+    assert_contains(&mut kill(&log, 0), 0, 4);
+}
+
+#[test]
+fn a_series_of_gaps_is_announced_once_and_durably() {
+    let disk = MemDisk::new();
+    let mut log = written(&disk, &[0]);
+    let [plain, first, second] = [2, 10, 20].map(|base| {
+        let before = disk.operations();
+        follow(&mut log, base);
+        disk.operations() - before
+    });
+    assert!(first > plain && second == plain, "{plain}, {first} and {second} operations");
+    log.segment_file(0).expect("exists").sync().expect("no fault");
+    disk.crash(Crash::Power);
+    let mut log = restart(&log, checkpoint(&log));
+    log.announce_end_of_gaps();
+    let mut log = kill(&log, 0);
+    assert_eq!(log.end_offset().get(), 22);
+    follow(&mut log, 22);
+    inject(&disk, &mut log, 22, Fault::Flip(7, 64));
+    assert_eq!(restart(&log, checkpoint(&log)).end_offset().get(), 22);
+}
+
+#[test]
+fn only_an_epoch_that_nothing_confirms_can_be_rejected() {
+    let disk = MemDisk::new();
+    let mut log = kill(&written(&disk, &[0, 1]), 0);
+    assert!(!log.reject_latest_epoch().expect("no fault"));
+    inject(&disk, &mut log, 2, Fault::Flip(15, 64));
+    let mut log = restart(&log, checkpoint(&log));
+    assert!(log.reject_latest_epoch().expect("no fault"));
+    let mut log = restart(&log, checkpoint(&log));
+    assert_eq!((verify(&mut log), log.latest_epoch()), (vec![(2, 4)], Some(LeaderEpoch::new(0))));
+}
