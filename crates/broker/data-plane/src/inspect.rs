@@ -301,7 +301,7 @@ impl DataPlane {
         let slice = {
             let mut state = partition.peek();
             let log = state.log.as_mut().ok_or_else(not_hosted)?;
-            log.read(from, bytes_max, upto, true).map_err(io::Error::other)?
+            log.read_stored(from..upto, bytes_max).map_err(io::Error::other)?
         };
         slice.map_or(Ok(Vec::new()), |slice| slice.read())
     }

@@ -3,6 +3,8 @@
 //! ```text
 //!   segments   runs the log's verifier over a range; all the others use it
 //!   gaps       queries other replicas about a gap that no manifest explains
+//!   live_keys  finds the records in a gap that compaction cannot have removed
+//!   holds      finds such gaps after startup, and retries the undecided ones
 //!   peer_fetch reads a replica on Kafka or release 0.4
 //!   monitor    verifies the ranges at which a read failed, and follows changes of damage
 //!   moves      verifies the logs that a move copies or relies on
@@ -13,6 +15,8 @@
 
 mod compare;
 mod gaps;
+mod holds;
+mod live_keys;
 pub mod monitor;
 pub mod moves;
 pub mod peer_fetch;

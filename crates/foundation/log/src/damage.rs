@@ -36,6 +36,24 @@ pub enum DamageCause {
     Unreadable,
 }
 
+/// The offsets between the last batch of an unlisted segment and the next segment. They were compacted or lost.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The offsets. Never empty.
+    pub offsets: Range<Offset>,
+    /// Whether the batches of the segment show signs of compaction.
+    pub follows_compaction: bool,
+}
+
+/// Stops reads after the last batch of a segment, if a [`Gap`] follows it.
+#[derive(Clone, Debug, Default)]
+pub struct GapHold {
+    /// The gap, once a verification has left it undecided.
+    pub undecided: Option<Gap>,
+    /// Whether consumers may cross it.
+    pub is_passable: bool,
+}
+
 /// Replaces the file of a missing segment, so that reads and syncs do not create an empty one.
 pub(crate) struct MissingFile;
 

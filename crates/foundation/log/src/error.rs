@@ -39,6 +39,14 @@ pub enum LogError {
         /// The damaged range.
         offsets: std::ops::Range<Offset>,
     },
+    /// An operation has reached a gap that no manifest explains, and other replicas have not decided yet.
+    #[error("{}: the offsets before {end} are missing, and another replica may have them; start all replicas, or reassign the partition without those that cannot return", .path.display())]
+    UnexplainedGap {
+        /// The directory of the log.
+        path: PathBuf,
+        /// The offset after the gap.
+        end: Offset,
+    },
     /// A symbolic link does not lead to the log.
     #[error("{} is a symbolic link that does not lead to the log: {reason}; mount its disk or repair the link, and restart the node", .path.display())]
     BrokenLink {
@@ -85,6 +93,7 @@ impl LogError {
             | Self::Poisoned(_)
             | Self::Corrupt { .. }
             | Self::Damaged { .. }
+            | Self::UnexplainedGap { .. }
             | Self::BrokenLink { .. }
             | Self::CaseCollision { .. }
             | Self::Exists(_) => ErrorCode::KafkaStorageError,

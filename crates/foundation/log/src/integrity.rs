@@ -5,10 +5,11 @@
 //! [`Verifier`] has read them.
 //!
 //! A damaged log keeps its start and end offsets, and accepts appends. Reads stop before damage, and fail at it.
+//! They also fail at a [`Gap`] that nothing has explained.
 
 use std::path::{Path, PathBuf};
 
-pub use crate::damage::{Damage, DamageCause};
+pub use crate::damage::{Damage, DamageCause, Gap};
 pub use crate::dirs::log_dir::MANIFEST_FILE;
 pub use crate::prefixes::{self, SyncedPrefix};
 pub use crate::repair::{Repair, RepairError, RepairRead, RepairScope, RepairStep};

@@ -71,6 +71,10 @@ pub(crate) struct ManifestFile {
     pub is_dirty: bool,
     /// An upper bound on the offsets in the file, in pending writes and in checkpoints.
     pub listed_end: Offset,
+    /// The listed offsets that the files contradicted at startup.
+    pub contradicted: Vec<Range<Offset>>,
+    /// Whether another replica may have the missing oldest segments, which were not listed.
+    pub is_start_undecided: bool,
     prepared: u64,
     /// The number of the latest write that has started.
     started: Arc<Mutex<u64>>,

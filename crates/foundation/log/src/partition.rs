@@ -20,6 +20,7 @@ mod closed;
 mod compact;
 mod compacted_end;
 mod copy_end;
+mod gaps;
 mod header_check;
 mod inherited;
 mod leader_epochs;

@@ -2,8 +2,8 @@
 //! log's last segment. One write covers all logs, and precedes that of the recovery points.
 //!
 //! Kafka and release 0.4 change logs without updating manifests. They also drop Kastle's line from the recovery point
-//! checkpoint, and a rollback removes this file. Release 0.4 rewrites the running marker even earlier. Each of these
-//! makes the next startup discard the directory's manifests.
+//! checkpoint, and release 0.4 rewrites the running marker even earlier. Either makes the next startup discard the
+//! directory's manifests. A rollback discards them itself. The loss of this file alone does not.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,7 +38,10 @@ pub type SyncedPrefixes = BTreeMap<TopicPartition, SyncedPrefix>;
 pub fn load(disk: &dyn Disk, dir: &Path, recovery_points: &CheckpointOffsets) -> io::Result<SyncedPrefixes> {
     let (path, is_foreign) = (dir.join(FILE_NAME), checkpoint::has_foreign_recovery_points(disk, dir)?);
     let has_foreign_marker = RunningMarker::is_foreign(disk, dir);
-    if !is_foreign && !has_foreign_marker && disk.exists(&path)? {
+    if !is_foreign
+        && !has_foreign_marker
+        && (disk.exists(&path)? || disk.exists(&dir.join(RECOVERY_POINT))?)
+    {
         return Ok(read_checksummed(disk, &path)?
             .unwrap_or_default()
             .lines()
@@ -94,7 +97,7 @@ fn parse_line(line: &str) -> Option<(TopicPartition, SyncedPrefix)> {
 }
 
 /// Durably removes the manifests of the logs in `dir` and in its trash.
-fn discard_manifests(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+pub fn discard_manifests(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     for entry in disk.list(dir)?.iter().filter(|it| it.is_dir) {
         let (log, path) = (dir.join(&entry.name), dir.join(&entry.name).join(MANIFEST_FILE));
         if DirName::parse(&entry.name) == DirName::Trash {

@@ -13,7 +13,7 @@ use disk::{Disk, DiskFile, OpenMode};
 use model::{Offset, Timestamp};
 use records::batch::{BatchError, BatchHeader, HEADER_BYTES};
 
-use crate::damage::{Damage, MissingFile};
+use crate::damage::{Damage, GapHold, MissingFile};
 use crate::index::{IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
 use crate::recent_writes::RecentWrites;
 use crate::summary::SegmentSummary;
@@ -77,6 +77,8 @@ pub struct LogSegment {
     pub damage: Vec<Damage>,
     /// Set once a read has found an unexpected base offset or leader epoch.
     pub header_mismatch: Option<HeaderMismatch>,
+    /// Set while a closed segment may end with an unexplained gap.
+    pub gap_hold: Option<Box<GapHold>>,
 }
 
 /// The state of an unexpected batch header.
@@ -148,6 +150,7 @@ impl LogSegment {
             summary: (size == 0).then(|| SegmentSummary::new(base)),
             damage: Vec::new(),
             header_mismatch: None,
+            gap_hold: None,
         }
     }
 

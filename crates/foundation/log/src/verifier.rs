@@ -17,7 +17,7 @@ use disk::{Disk, OpenMode};
 use model::Offset;
 use records::batch::BatchHeader;
 
-use crate::damage::{Damage, DamageCause, MissingFile};
+use crate::damage::{Damage, DamageCause, Gap, MissingFile};
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::index::{OffsetEntry, SparseIndex};
@@ -35,7 +35,7 @@ const CHAIN_BYTES: u32 = 16 << 20;
 pub struct VerifyOptions {
     /// Whether to read the device instead of the page cache.
     pub bypasses_cache: bool,
-    /// Whether a gap after an unlisted segment without signs of compaction is damage.
+    /// Whether a gap after an unlisted segment is damage, unless the caller allows or defers it.
     pub forbids_gaps: bool,
 }
 
@@ -83,6 +83,7 @@ pub struct Verifier {
     /// The listed batches whose epoch differs from the cache.
     other_epochs: Vec<Damage>,
     pub(crate) damage: Vec<Damage>,
+    pub(crate) undecided: Option<Gap>,
 }
 
 impl SegmentView {
@@ -107,6 +108,7 @@ impl Verifier {
             corrected: Digest::default(),
             other_epochs: Vec::new(),
             damage: Vec::new(),
+            undecided: None,
         }
     }
 
@@ -133,8 +135,18 @@ impl Verifier {
     }
 
     /// Returns the offsets that are damaged only because of [`VerifyOptions::forbids_gaps`].
-    pub fn gap(&self) -> Option<Range<Offset>> {
-        self.damage.last().filter(|it| it.span.is_empty()).map(|it| it.offsets.clone())
+    pub fn gap(&self) -> Option<Gap> {
+        let (gap, earlier) = self.damage.split_last().filter(|(it, _)| it.span.is_empty())?;
+        // Skipped damage looks like compaction too.
+        let follows_compaction =
+            self.check.actual.gaps_end > earlier.last().map_or(Offset::ZERO, |it| it.offsets.end);
+        Some(Gap { offsets: gap.offsets.clone(), follows_compaction })
+    }
+
+    /// Leaves the [gap](Self::gap) undecided, and its segment unlisted.
+    pub fn defer_gap(&mut self) {
+        self.undecided = self.gap();
+        self.allow_gap();
     }
 
     /// Attributes the [gap](Self::gap) to compaction.
@@ -326,8 +338,7 @@ impl Verifier {
         let (next, end, size) = (self.check.actual.end, self.view.offsets.end, self.view.size);
         let tail = self.corrupt(next..end, self.intact_end()..size);
         if tail.span.is_empty() {
-            let is_unexplained = self.check.covered_end() < end && self.check.actual.gaps_end == Offset::ZERO;
-            let is_lost = self.options.forbids_gaps && is_unexplained && next < end;
+            let is_lost = self.options.forbids_gaps && self.check.covered_end().max(next) < end;
             return is_lost.then_some(Damage { cause: DamageCause::Missing, ..tail });
         }
         Some(match self.last {

@@ -1,5 +1,7 @@
 //! Brokers find damage and differences between replicas, with and without a command.
 
+mod gaps;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,6 +79,25 @@ fn a_read_error_is_retriable_while_another_replica_exists() {
 }
 
 #[test]
+fn a_cached_batch_with_a_changed_base_offset_is_not_served() {
+    run(async {
+        let cluster = Cluster::start_with(1, 2).await;
+        let client = cluster.client(2).await;
+        create_on(&client, "t", &[2], &[("retention.ms", "-1")]).await;
+        wait_for_isr(&client, "t", "2 [2]").await;
+        for offset in 0..3 {
+            assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(offset));
+        }
+        let (path, position) =
+            (Path::new(LOG).join("00000000000000000000.log"), batch(&["a"], None).len() as u64 + 6);
+        cluster.disk(2).flip(&path, position, 1).expect("it exists");
+        let (_, id) = leader(&client, "t").await;
+        assert_eq!(fetch(&client, id, 0, 0).await, "@0 a hw=3");
+        assert_eq!(fetch(&client, id, 1, 0).await, "CORRUPT_MESSAGEhw=-1");
+    });
+}
+
+#[test]
 fn a_new_follower_makes_the_leader_verify_its_log() {
     run(async {
         let (cluster, _) = start(&[2], "").await;
@@ -117,9 +138,11 @@ fn a_gap_without_a_manifest_is_no_damage_if_no_replica_has_its_records() {
                 .and_then(|it| it.truncate(0))
                 .expect("no fault");
             cluster.disk(node).remove_file(&Path::new(LOG).join(MANIFEST_FILE)).expect("it exists");
-            cluster.boot(node).await;
-            sleep(Duration::from_secs(30)).await;
         }
+        for node in [2, 3] {
+            cluster.boot(node).await;
+        }
+        sleep(Duration::from_secs(60)).await;
         let report = verify(&cluster).await;
         assert!(report.damage.is_empty(), "{report:?}");
     });
@@ -137,6 +160,7 @@ fn a_gap_without_a_manifest_is_neither_accepted_nor_copied_while_a_replica_is_do
         cluster.boot(2).await;
         sleep(Duration::from_secs(30)).await;
         assert!(faults(&cluster, 2).await.is_empty());
+        assert!(fetch(&cluster.client(2).await, id, 1, 0).await.starts_with("KAFKA_STORAGE_ERROR"));
         assert!(verify(&cluster).await.skipped.iter().any(|it| it.broker == 2));
         reassign(&cluster.client(1).await, "t", &[2, 3, 1]).await;
         sleep(Duration::from_secs(30)).await;

@@ -172,6 +172,9 @@ impl ReturningNode {
             }
             self.restore_identity(disk, dir, journal)?;
             remove_newer_bootstrap(disk, dir, journal)?;
+            if disk.exists(dir).map_err(io(dir))? {
+                log::integrity::prefixes::discard_manifests(disk, dir).map_err(io(dir))?;
+            }
             SWITCH_FILES
                 .iter()
                 .chain(&KASTLE_MARKERS)

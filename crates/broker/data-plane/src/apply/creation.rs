@@ -22,9 +22,11 @@ impl MetadataApplier {
             self.free_similar_names(&new_replicas).await;
         }
         let created = self.create_replicas(new_replicas).await;
+        created.iter().for_each(|it| self.hold_gaps(it));
         self.plane.insert(created.iter().cloned());
         for partition in &created {
             self.plane.observe_damage(partition, &mut partition.peek());
+            self.plane.examine_opened(partition);
             // An operator may have restored the files while the broker was stopped.
             let damage = partition.peek().log.as_ref().map(log::Log::damage).unwrap_or_default();
             for range in damage {
@@ -32,6 +34,16 @@ impl MetadataApplier {
             }
         }
         self.resume_moves(&created);
+    }
+
+    /// Stops the reads of a log at unexplained gaps, unless no other replica can decide them.
+    fn hold_gaps(&self, partition: &Partition) {
+        let assigned = self.versioned.image.partition(partition.key.0, partition.key.1);
+        if assigned.is_some_and(|it| it.replicas.len() > 1)
+            && let Some(log) = &mut partition.peek().log
+        {
+            log.hold_gaps();
+        }
     }
 
     /// Renames the loaded logs that earlier topics left under the names of new replicas.

@@ -1,79 +1,123 @@
 //! Decides whether offsets that no manifest explains are damage: a gap after an unlisted segment, or before the first one.
 //!
-//! Kafka's cleaner and retention can leave the same files as a lost segment. So a gap is damage only if another replica has
-//! records in it, which also gives the repair a source. It stays undecided while another replica may have some.
+//! Compaction and retention can leave the same files as a lost segment. So a gap is damage only if another replica has a
+//! record in it. Where either log may be compacted, that record must be [live](super::live_keys).
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use cluster_link::{BrokerConnections, call_node};
 use futures_util::future::join_all;
-use log::Log;
-use log::integrity::Integrity;
+use log::integrity::{Gap, Integrity, RepairRead};
+use log::{Log, LogError};
 use model::{NodeId, Offset};
 use private_rpc::operations::{ReadForRepair, RepairRange, RepairSourceRead};
 use records::batch::Batches;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use wire::api::ListenerKind;
 
-use crate::integrity::peer_fetch::fetch;
+use crate::integrity::live_keys::LiveKeys;
+use crate::integrity::peer_fetch::{READ_BYTES, fetch};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
-/// The bounds of the time between two queries about missing oldest segments.
-const BACKOFF_MIN: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(15);
+/// The wait for an unavailable replica, if another one agrees with a gap that has no sign of compaction.
+const AGREED_WAIT: Duration = Duration::from_secs(60);
+/// The wait for an unavailable replica, if compaction may have left the gap and no replica can confirm that.
+const COMPACTED_WAIT: Duration = Duration::from_secs(300);
 
-/// Another replica's first batches in a gap.
-enum PeerRead {
-    Replica(Box<RepairSourceRead>),
-    /// Kafka and release 0.4 do not report their compacted part, and cannot supply an unlisted segment.
-    Fetch(Bytes),
+/// The result of comparing a gap with another replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum PeerFinding {
+    /// It has a record that this log should have.
+    Loss,
+    /// Its log covers the gap, and has no such record.
+    Agrees,
+    /// Its log does not cover the gap.
+    Abstains,
+    /// It must be queried again.
+    Unavailable,
 }
 
-/// Whether `gap` is known damage, or another replica has records in it. `None` if that is undecided.
-pub(super) async fn is_damage(plane: &PlaneState, partition: &Partition, gap: Range<Offset>) -> Option<bool> {
-    if partition.peek().log.as_ref().is_some_and(|log| log.integrity(gap.clone()) == Integrity::Damaged) {
-        return Some(true);
-    }
-    let start = partition.peek().log.as_ref().map_or(gap.start, |log| log.start_offset().max(gap.start));
-    let gap = start..gap.end;
-    if gap.is_empty() {
+/// Another replica of a partition.
+struct GapPeer<'a> {
+    plane: &'a PlaneState,
+    partition: &'a Arc<Partition>,
+    node: NodeId,
+    connections: BrokerConnections,
+}
+
+/// Whether `gap` is known damage, or another replica shows that it is. `None` if that is undecided.
+pub(super) async fn is_damage(plane: &PlaneState, partition: &Arc<Partition>, gap: &Gap) -> Option<bool> {
+    let (offsets, is_compacted) = {
+        let state = partition.peek();
+        let (log, Range { start, end }) = (state.log.as_ref()?, gap.offsets.clone());
+        if log.integrity(start..end) == Integrity::Damaged {
+            return Some(true);
+        }
+        (
+            start.max(log.start_offset())..end,
+            gap.follows_compaction || end <= plane.compactable_end(partition.key, &state),
+        )
+    };
+    if offsets.is_empty() {
         return Some(false);
     }
-    let reads = read_peers(plane, partition, &gap).await;
-    let results: Vec<_> = reads.iter().map(|it| it.as_ref()?.shows_loss(&gap)).collect();
-    if results.contains(&Some(true)) { Some(true) } else { (!results.contains(&None)).then_some(false) }
+    let (peers, mut queries) = (peers(plane, partition)?, Vec::new());
+    for peer in &peers {
+        queries.push(Box::pin(peer.compare(&offsets, is_compacted)));
+    }
+    let findings: Vec<_> =
+        join_all(queries).await.into_iter().map(|it| it.unwrap_or(PeerFinding::Unavailable)).collect();
+    let decided = decide(&findings, is_compacted, Duration::ZERO)
+        .or_else(|| decide(&findings, is_compacted, plane.integrity.queue_gap(partition.key, false)));
+    let is_unconfirmed =
+        findings.contains(&PeerFinding::Unavailable) && !findings.contains(&PeerFinding::Agrees);
+    if decided == Some(false) && (!is_compacted || is_unconfirmed) {
+        tracing::warn!(
+            partition = %partition.name, from = %offsets.start, end = %offsets.end,
+            "a log lacks offsets that no available replica has; assuming that they were compacted"
+        );
+    }
+    decided
 }
 
-/// Records the oldest segments that were missing at startup as damage, once another replica has their offsets. Returns
-/// when no log lacks any.
-pub(super) async fn resolve_missing_starts(plane: &Arc<PlaneState>) {
-    while !plane.has_applied_metadata() {
-        sleep(BACKOFF_MIN).await;
+/// Whether a gap is damage. An unavailable replica must not block an intact log, so each sign of compaction limits the wait.
+fn decide(findings: &[PeerFinding], is_compacted: bool, waited: Duration) -> Option<bool> {
+    if findings.contains(&PeerFinding::Loss) {
+        return Some(true);
     }
-    let (mut partitions, mut backoff) = (plane.partitions(), BACKOFF_MIN);
-    loop {
-        partitions.retain(|it| it.peek().log.as_ref().is_some_and(Log::lacks_oldest_segments));
-        if partitions.is_empty() {
-            return;
-        }
-        for partition in &partitions {
-            Box::pin(resolve_missing_start(plane, partition)).await;
-        }
-        sleep(backoff).await;
-        backoff = (backoff * 2).min(BACKOFF_MAX);
-    }
+    let wait = match (findings.contains(&PeerFinding::Agrees), is_compacted) {
+        (true, true) => Duration::ZERO,
+        (true, false) => AGREED_WAIT,
+        (false, true) => COMPACTED_WAIT,
+        (false, false) => Duration::MAX,
+    };
+    (waited >= wait || !findings.contains(&PeerFinding::Unavailable)).then_some(false)
 }
 
-async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &Arc<Partition>) {
+/// Records the oldest segments that were missing at startup as damage if another replica has their offsets, and allows
+/// uploads if none has.
+pub(super) async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &Arc<Partition>) {
     let gap = partition.peek().log.as_ref().map(|log| log.recorded_start_offset()..log.start_offset());
-    let Some(gap) = gap else { return };
-    let reads = read_peers(plane, partition, &gap).await;
-    let Some(first_batch) = reads.iter().flatten().find_map(|it| it.first_batch_of(&gap)) else { return };
+    let Some(gap) = gap.filter(|it| !it.is_empty()) else { return };
+    let Some(peers) = peers(plane, partition) else { return };
+    let mut queries = Vec::new();
+    for peer in &peers {
+        queries.push(Box::pin(peer.read(gap.clone())));
+    }
+    let reads = join_all(queries).await;
+    let Some(first_batch) = reads.iter().flatten().find_map(|it| first_batch_of(it, &gap)) else {
+        let is_explained = reads.iter().all(|it| {
+            it.as_ref().is_some_and(|it| it.batches.is_empty() && !it.offsets.offsets().contains(&gap.start))
+        });
+        if is_explained && let Some(log) = &mut partition.peek().log {
+            log.release_start();
+        }
+        return;
+    };
     let (shared, partition) = (plane.clone(), partition.clone());
     let record = move || {
         let mut state = partition.write();
@@ -88,83 +132,200 @@ async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &Arc<Partitio
     plane.options.blocking.run(record).await;
 }
 
-impl PeerRead {
-    /// Whether the replica has records in `gap`, above its compacted part. `None` if that is unknown.
-    fn shows_loss(&self, gap: &Range<Offset>) -> Option<bool> {
-        let has_records = |bytes: &[u8]| {
-            Batches::new(bytes)
-                .map_while(Result::ok)
-                .any(|it| it.header.count != 0 && gap.contains(&it.header.last_offset()))
-        };
-        match self {
-            Self::Replica(read) if read.compacted_end > gap.start.get() => Some(false),
-            Self::Replica(read) if has_records(&read.batches) => Some(true),
-            Self::Replica(read) => read
-                .damage
-                .iter()
-                .all(|it| it.end <= gap.start.get() || gap.end.get() <= it.start)
-                .then_some(false),
-            Self::Fetch(batches) => (!has_records(batches)).then_some(false),
-        }
-    }
-
-    /// Returns the base offset of the first batch, if the replica's committed offsets include all of `gap`.
-    fn first_batch_of(&self, gap: &Range<Offset>) -> Option<Offset> {
-        let Self::Replica(read) = self else { return None };
-        let first = Batches::new(&read.batches).next().and_then(Result::ok);
-        (read.batches_end > gap.start.get() && read.confirmed_end >= gap.end.get())
-            .then(|| first.map_or(gap.start, |it| it.header.base_offset))
-    }
+/// Returns the base offset of the first batch, if the replica reports committed offsets that include all of `gap`.
+fn first_batch_of(read: &RepairSourceRead, gap: &Range<Offset>) -> Option<Offset> {
+    let first = Batches::new(&read.batches).next().and_then(Result::ok);
+    (read.batches_end > gap.start.get() && read.confirmed_end.min(read.offsets.end) >= gap.end.get())
+        .then(|| first.map_or(gap.start, |it| it.header.base_offset))
 }
 
-/// Returns the response of each other replica, or `None` for one that must be awaited.
-async fn read_peers(plane: &PlaneState, partition: &Partition, gap: &Range<Offset>) -> Vec<Option<PeerRead>> {
-    let published = plane.options.published.get();
-    let Some(assigned) = published.image.partition(partition.key.0, partition.key.1) else {
-        return vec![None];
-    };
-    let peers: Vec<NodeId> =
-        assigned.replicas.iter().copied().filter(|it| *it != plane.options.node).collect();
-    let query = |node: NodeId| timeout(QUERY_TIMEOUT, Box::pin(read_peer(plane, partition, node, gap)));
-    let reads = join_all(peers.clone().into_iter().map(query)).await;
+/// Returns the other replicas, or `None` if the partition is unknown.
+fn peers<'a>(plane: &'a PlaneState, partition: &'a Arc<Partition>) -> Option<Vec<GapPeer<'a>>> {
+    let (options, published) = (&plane.options, plane.options.published.get());
+    let assigned = published.image.partition(partition.key.0, partition.key.1)?;
     // A user must be able to replace a broker that cannot return.
     let is_abandoned = |node: NodeId| {
         assigned.removing.contains(&node)
             && assigned.running_move().is_none()
             && published.image.broker(node).is_none_or(|it| it.fenced)
     };
-    let reads = reads.into_iter().map(|it| it.ok().flatten()).zip(peers);
-    reads.filter(|(read, node)| read.is_some() || !is_abandoned(*node)).map(|(read, _)| read).collect()
+    let peer = |node| {
+        let client_id = format!("kastle-{}-gaps", options.node);
+        let connections = BrokerConnections::new(
+            options.network.clone(),
+            options.config.inter_broker_listener.clone(),
+            client_id,
+        );
+        GapPeer { plane, partition, node, connections }
+    };
+    Some(
+        assigned
+            .replicas
+            .iter()
+            .copied()
+            .filter(|it| *it != options.node && !is_abandoned(*it))
+            .map(peer)
+            .collect(),
+    )
 }
 
-async fn read_peer(
-    plane: &PlaneState,
-    partition: &Partition,
-    node: NodeId,
-    gap: &Range<Offset>,
-) -> Option<PeerRead> {
-    let (options, published, key) = (&plane.options, plane.options.published.get(), partition.key);
-    let client_id = format!("kastle-{}-gaps", options.node);
-    let connections = BrokerConnections::new(
-        options.network.clone(),
-        options.config.inter_broker_listener.clone(),
-        client_id,
-    );
-    let connection = connections.connection(&published.image, node).await.ok()?;
-    let request = ReadForRepair {
-        topic_id: key.0,
-        partition: key.1.get(),
-        offsets: RepairRange::new(gap),
-        verifies: false,
-    };
-    let reply = call_node(&connection, ListenerKind::Broker, request, QUERY_TIMEOUT).await.ok()?;
-    match reply.result {
-        Ok(read) => Some(PeerRead::Replica(Box::new(read))),
-        Err(error) if error.is_unsupported() => {
-            let (batches, _) =
-                fetch(&connection, partition.name.topic.as_str(), key, gap.start).await.ok()?;
-            Some(PeerRead::Fetch(batches))
+impl GapPeer<'_> {
+    /// Returns `None` if the replica must be queried again.
+    async fn compare(&self, gap: &Range<Offset>, is_compacted: bool) -> Option<PeerFinding> {
+        let (mut keys, mut next, mut finding) = (LiveKeys::new(gap.clone()), gap.start, PeerFinding::Agrees);
+        let mut peer_end = Offset::ZERO;
+        while next < gap.end {
+            let read = self.read(next..gap.end).await?;
+            if !is_compacted && read.compacted_end <= gap.start.get() {
+                if has_records(&read.batches, gap) {
+                    return Some(PeerFinding::Loss);
+                }
+                if read.damage.iter().any(|it| it.offsets().contains(&next)) {
+                    return None;
+                }
+            }
+            peer_end = read.offsets.offsets().end;
+            if read.batches_end <= next.get() {
+                finding = PeerFinding::Abstains;
+                if peer_end <= next {
+                    break;
+                }
+            } else if read.confirmed_end < read.batches_end {
+                // These records may have diverged, or the replica has just started.
+                return None;
+            }
+            next = self.advance(&mut keys, read, next).await?;
         }
-        Err(_) => None,
+        Box::pin(self.apply_local(&mut keys, gap.end)).await?;
+        if keys.any_offset().is_none() {
+            return Some(finding);
+        }
+        // Only the peer may still have the tombstone that deleted a key.
+        let end = self.committed_bound(peer_end)?;
+        while next < end && keys.any_offset().is_some() {
+            let read = self.read(next..end).await?;
+            next = self.advance(&mut keys, read, next).await?;
+        }
+        keys.abort_open();
+        let Some(live) = keys.any_offset() else { return Some(finding) };
+        // The peer's cleaner may have overtaken the scan. It removes a record before those that supersede it.
+        let (read, mut again) = (self.read(live..live.next()).await?, LiveKeys::new(live..live.next()));
+        self.advance(&mut again, read, live).await?;
+        again.any_offset().map(|_| PeerFinding::Loss)
+    }
+
+    /// Returns an offset above all records that any cleaner has used: the log end offset of an ISR member.
+    fn committed_bound(&self, peer_end: Offset) -> Option<Offset> {
+        let own_end = self.partition.peek().log.as_ref().map(Log::end_offset);
+        let (published, key) = (self.plane.options.published.get(), self.partition.key);
+        let isr = &published.image.partition(key.0, key.1)?.isr;
+        if isr.contains(&self.node) && peer_end > Offset::ZERO {
+            return Some(peer_end);
+        }
+        own_end.filter(|_| isr.contains(&self.plane.options.node))
+    }
+
+    /// Applies a read of offset `from`, or skips the offsets that the replica cannot serve. Returns the next offset.
+    async fn advance(&self, keys: &mut LiveKeys, read: RepairSourceRead, from: Offset) -> Option<Offset> {
+        if read.batches_end <= from.get() {
+            keys.abort_open();
+            let deleted = Offset::ZERO..read.offsets.offsets().start;
+            let mut skipped = read.damage.iter().map(RepairRange::offsets).chain([deleted]);
+            return skipped.find(|it| it.contains(&from)).map(|it| it.end);
+        }
+        let next = Offset::new(read.batches_end);
+        self.apply(keys, read.batches, true).await;
+        Some(next)
+    }
+
+    /// Removes the keys that this log has from `next` on.
+    async fn apply_local(&self, keys: &mut LiveKeys, mut next: Offset) -> Option<()> {
+        let end = self.partition.peek().log.as_ref()?.end_offset();
+        while next < end && keys.any_offset().is_some() {
+            let partition = self.partition.clone();
+            let read = move || {
+                let located =
+                    partition.peek().log.as_mut().map(|log| log.read_for_repair(next..end, READ_BYTES));
+                located.map(|it| it.and_then(RepairRead::read))
+            };
+            match self.plane.options.blocking.run(read).await? {
+                Ok((batches, end)) => {
+                    self.apply(keys, batches, false).await;
+                    next = end;
+                }
+                Err(LogError::Damaged { offsets, .. }) => next = offsets.end,
+                // The peer's batches are enough.
+                Err(_) => break,
+            }
+        }
+        Some(())
+    }
+
+    async fn apply(&self, keys: &mut LiveKeys, batches: Vec<u8>, is_peer: bool) {
+        let mut moved = std::mem::take(keys);
+        let apply = move || {
+            moved.apply(&batches, is_peer);
+            moved
+        };
+        *keys = self.plane.options.blocking.run(apply).await;
+    }
+
+    /// Returns the replica's state and its first batches in `offsets`. Kafka and release 0.4 return only batches.
+    async fn read(&self, offsets: Range<Offset>) -> Option<RepairSourceRead> {
+        timeout(QUERY_TIMEOUT, Box::pin(self.request(offsets))).await.ok()?
+    }
+
+    async fn request(&self, offsets: Range<Offset>) -> Option<RepairSourceRead> {
+        let (published, key) = (self.plane.options.published.get(), self.partition.key);
+        // A broker that is down would cost a timeout for each gap.
+        if published.image.broker(self.node)?.fenced {
+            return None;
+        }
+        let connection = self.connections.connection(&published.image, self.node).await.ok()?;
+        let request = ReadForRepair {
+            topic_id: key.0,
+            partition: key.1.get(),
+            offsets: RepairRange::new(&offsets),
+            verifies: false,
+        };
+        let reply = call_node(&connection, ListenerKind::Broker, request, QUERY_TIMEOUT).await.ok()?;
+        match reply.result {
+            Err(error) if error.is_unsupported() => {
+                let (batches, end) =
+                    fetch(&connection, self.partition.name.topic.as_str(), key, offsets.start).await.ok()?;
+                Some(RepairSourceRead {
+                    batches: batches.to_vec(),
+                    batches_end: end.get(),
+                    confirmed_end: end.get(),
+                    ..RepairSourceRead::default()
+                })
+            }
+            result => result.ok(),
+        }
+    }
+}
+
+fn has_records(batches: &[u8], gap: &Range<Offset>) -> bool {
+    Batches::new(batches)
+        .map_while(Result::ok)
+        .any(|it| it.header.count != 0 && gap.contains(&it.header.last_offset()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::PeerFinding::{Abstains, Agrees, Loss, Unavailable};
+    use super::*;
+
+    #[test]
+    fn only_a_gap_without_any_sign_of_compaction_waits_without_limit() {
+        let over_time = |findings: &[PeerFinding], is_compacted| {
+            [Duration::ZERO, AGREED_WAIT, COMPACTED_WAIT].map(|it| decide(findings, is_compacted, it))
+        };
+        assert_eq!(over_time(&[], false), [Some(false); 3]);
+        assert_eq!(over_time(&[Agrees, Loss, Unavailable], true), [Some(true); 3]);
+        assert_eq!(over_time(&[Agrees, Unavailable], true), [Some(false); 3]);
+        assert_eq!(over_time(&[Agrees, Unavailable], false), [None, Some(false), Some(false)]);
+        assert_eq!(over_time(&[Abstains, Unavailable], true), [None, None, Some(false)]);
+        assert_eq!(over_time(&[Abstains, Unavailable], false), [None; 3]);
     }
 }

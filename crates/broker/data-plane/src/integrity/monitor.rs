@@ -9,7 +9,7 @@ use std::time::Duration;
 use log::integrity::Integrity;
 use tokio::time::{Instant, sleep};
 
-use crate::integrity::gaps::resolve_missing_starts;
+use crate::integrity::holds;
 use crate::integrity::segments::{recreate_missing_dir, verify};
 use crate::partitions::partition::{Partition, PartitionKey};
 use crate::partitions::plane::PlaneState;
@@ -25,12 +25,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Runs until the node stops.
 pub async fn run(plane: Arc<PlaneState>) {
     let working = async {
-        tokio::join!(
-            verify_suspects(&plane),
-            poll_damaged(&plane),
-            sweep(&plane),
-            resolve_missing_starts(&plane)
-        )
+        tokio::join!(verify_suspects(&plane), poll_damaged(&plane), sweep(&plane), holds::run(&plane))
     };
     plane.stop.run_until_cancelled(Box::pin(working)).await;
 }

@@ -2,12 +2,12 @@
 //!
 //! The logs take turns segment by segment, so that a large one does not delay the others.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use log::integrity::Gap;
 use log::{Log, LogError};
 use model::Offset;
 use tokio::sync::Semaphore;
@@ -130,14 +130,14 @@ impl VerificationTask {
     }
 
     /// Waits until a gap can be decided, because in a copy it would pass for compaction. Returns the reason for the wait.
-    async fn await_decision(&self, gap: Range<Offset>) -> String {
+    async fn await_decision(&self, gap: Gap) -> String {
         let reason = format!(
-            "offsets {} to {} are missing, and a replica that may have them is unavailable or not upgraded",
-            gap.start,
-            gap.end.plus(-1)
+            "offsets {} to {} are missing, and a replica that may have them is unavailable",
+            gap.offsets.start,
+            gap.offsets.end.plus(-1)
         );
         self.update(|it| it.error = Some(reason.clone()));
-        while self.is_hosted() && gaps::is_damage(&self.plane, &self.partition, gap.clone()).await.is_none() {
+        while self.is_hosted() && gaps::is_damage(&self.plane, &self.partition, &gap).await.is_none() {
             sleep(RETRY_BACKOFF).await;
         }
         reason

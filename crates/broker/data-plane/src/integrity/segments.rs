@@ -4,12 +4,12 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use log::integrity::{Integrity, Verifier, VerifyOptions, VerifyOutcome};
+use log::integrity::{Gap, Integrity, Verifier, VerifyOptions, VerifyOutcome};
 use log::{Log, LogError};
 use model::Offset;
 
 use crate::integrity::gaps;
-use crate::partitions::partition::{Partition, PartitionState};
+use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
 
 /// The bytes that one step reads.
@@ -26,7 +26,7 @@ pub(super) struct RangeVerification {
     /// The verifier of a partly read segment.
     pub verifier: Option<Box<Verifier>>,
     /// The last [gap](gaps) that stayed undecided. Its segment remains unverified.
-    pub undecided_gap: Option<Range<Offset>>,
+    pub undecided_gap: Option<Gap>,
     bypasses_cache: bool,
     attempts: usize,
 }
@@ -42,7 +42,7 @@ pub async fn verify(
     Ok(())
 }
 
-/// Verifies the segments below `end` that have no digest.
+/// Verifies the segments below `end` that have no digest. Fails if one has an undecided gap.
 pub async fn verify_unlisted(
     plane: &Arc<PlaneState>,
     partition: &Arc<Partition>,
@@ -53,9 +53,10 @@ pub async fn verify_unlisted(
     let unlisted: Option<Vec<_>> =
         partition.peek().log.as_ref().map(|log| segment_offsets(log).filter(|it| is_due(log, it)).collect());
     for offsets in unlisted.unwrap_or_default() {
+        partition.check_gaps_decided(offsets.clone())?;
         verify(plane, partition, offsets).await?;
     }
-    Ok(())
+    partition.check_gaps_decided(Offset::ZERO..end)
 }
 
 /// Returns the offsets of each segment.
@@ -115,13 +116,11 @@ impl RangeVerification {
             read => read?,
         };
         plane.integrity.stats().verified_bytes += bytes;
-        let is_decided = Box::pin(self.decide_gap(&mut verifier)).await;
+        Box::pin(self.decide_gap(&mut verifier)).await;
         let end = verifier.offsets().end;
         if !verifier.is_done() {
             self.verifier = Some(verifier);
-        } else if !(is_decided || verifier.has_found_damage())
-            || blocking.run(move || finish(&plane, &partition, *verifier)).await? != VerifyOutcome::Stale
-        {
+        } else if blocking.run(move || finish(&plane, &partition, *verifier)).await? != VerifyOutcome::Stale {
             (self.remaining.start, self.attempts) = (end, 0);
         }
         Ok(Some(bytes))
@@ -129,30 +128,25 @@ impl RangeVerification {
 
     /// Fails if a gap has stayed undecided.
     pub fn check_decided(&self) -> Result<(), LogError> {
-        let reason = "it lacks offsets that an unavailable or not yet upgraded replica may have";
+        let reason = "it lacks offsets that an unavailable replica may have";
         if self.undecided_gap.is_some() { Err(self.interrupted(reason)) } else { Ok(()) }
     }
 
-    /// Removes a gap from the result unless it is damage. Returns false if it stays undecided.
-    async fn decide_gap(&mut self, verifier: &mut Verifier) -> bool {
-        let Some(gap) = verifier.gap() else { return true };
-        let is_damage = gaps::is_damage(&self.plane, &self.partition, gap.clone()).await;
-        let (partition, from, end) = (&self.partition.name, gap.start, gap.end);
-        match is_damage {
-            Some(true) => return true,
-            Some(false) => {
-                tracing::warn!(%partition, %from, %end, "a log lacks offsets that no replica has; assuming that the topic was once compacted");
-            }
+    /// Removes a gap from the result unless it is damage.
+    async fn decide_gap(&mut self, verifier: &mut Verifier) {
+        let Some(gap) = verifier.gap() else { return };
+        match gaps::is_damage(&self.plane, &self.partition, &gap).await {
+            Some(true) => {}
+            Some(false) => verifier.allow_gap(),
             None => {
-                tracing::warn!(
-                    %partition, %from, %end,
-                    "a log lacks offsets that another replica may have; run `kastle replicas verify` when all are available and upgraded"
+                tracing::info!(
+                    partition = %self.partition.name, from = %gap.offsets.start, end = %gap.offsets.end,
+                    "waiting for another replica to decide whether a gap in a log is damage"
                 );
+                verifier.defer_gap();
                 self.undecided_gap = Some(gap);
             }
         }
-        verifier.allow_gap();
-        is_damage.is_some()
     }
 
     fn begin(&mut self) -> Result<Option<Box<Verifier>>, LogError> {
@@ -167,18 +161,8 @@ impl RangeVerification {
         if self.remaining.is_empty() {
             return Ok(None);
         }
-        let options =
-            VerifyOptions { bypasses_cache: self.bypasses_cache, forbids_gaps: self.forbids_gaps(&state) };
+        let options = VerifyOptions { bypasses_cache: self.bypasses_cache, forbids_gaps: true };
         Ok(log.begin_verify(self.remaining.start, options).map(Box::new))
-    }
-
-    /// Whether the topic is not compacted, and no copy of one that may have been.
-    fn forbids_gaps(&self, state: &PartitionState) -> bool {
-        let (published, (id, index)) = (self.plane.options.published.get(), self.partition.key);
-        !state.settings.topic.cleanup.compact
-            && published.image.mirrors().topic(id).is_none()
-            && published.image.topic_by_id(id).is_some_and(|it| it.origin.is_none())
-            && published.image.partition(id, index).is_some_and(|it| it.restore().is_none())
     }
 
     fn interrupted(&self, reason: &'static str) -> LogError {
@@ -191,10 +175,13 @@ impl RangeVerification {
 }
 
 fn finish(plane: &PlaneState, partition: &Partition, verifier: Verifier) -> Result<VerifyOutcome, LogError> {
-    let mut state = partition.peek();
+    let (offsets, mut state) = (verifier.offsets(), partition.peek());
     // A log that was closed for the shutdown must not change.
     let log = state.log.as_mut().filter(|_| !plane.stop.is_cancelled());
     let outcome = log.map_or(Ok(VerifyOutcome::Stale), |log| log.finish_verify(verifier));
+    if state.log.as_ref().is_some_and(|log| log.check_gaps_decided(offsets).is_err()) {
+        plane.integrity.queue_gap(partition.key, false);
+    }
     plane.observe_damage(partition, &mut state);
     state.fail_if_poisoned();
     outcome

@@ -132,3 +132,11 @@ fn the_scrub_keeps_its_rate_and_continues_after_a_restart() {
         assert!(stats.scrub_completed_at.is_some() && stats.scrubbed_bytes == 0, "{stats:?}");
     });
 }
+
+#[test]
+fn header_checks_are_limited_to_16_mib_per_second() {
+    let state = crate::partitions::integrity_state::IntegrityState::default();
+    let admitted =
+        |ms| (0..100).filter(|_| state.admits_header_check(model::Millis::new(ms), 1 << 20)).count();
+    assert_eq!([0, 0, 512, 60_000].map(admitted), [16, 0, 8, 16]);
+}

@@ -5,12 +5,14 @@
 
 use std::ops::Range;
 use std::path::Path;
+use std::time::Duration;
 
 use apply_plan::role::RolePlan;
 use log::{Log, LogError};
 use model::{ErrorCode, NodeId, Offset};
 use records::batch::Batches;
 
+use crate::partitions::integrity_state::GapWait;
 use crate::partitions::partition::{Partition, PartitionError, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 
@@ -20,6 +22,8 @@ pub const WHOLE_LOG: Range<Offset> = Offset::ZERO..Offset::new(i64::MAX);
 const SUSPECTS_MAX: usize = 1_024;
 /// Limits the memory for the check of one read.
 const CHECKED_BYTES_MAX: usize = 16 << 20;
+/// The time for which the consumers of a log wait at gaps that compaction may have left.
+const GAP_READ_WAIT: Duration = Duration::from_secs(10);
 
 impl PlaneState {
     /// Logs and reports a change of a log's damage. Call it under the lock, after anything that may have caused one.
@@ -50,6 +54,39 @@ impl PlaneState {
         self.integrity.stats().detections += u64::from(earlier.is_empty());
         self.set_damaged(partition.key, !damage.is_empty());
         partition.waiters.wake();
+    }
+
+    /// Queues the checks of a newly opened log whose manifest is incomplete or contradicted. Does no IO.
+    pub fn examine_opened(&self, partition: &Partition) {
+        let mut state = partition.peek();
+        let Some(log) = &mut state.log else { return };
+        log.take_contradicted().into_iter().for_each(|it| self.suspect_range(partition.key, it));
+        if log.lacks_oldest_segments() || log.held_segments().next().is_some() {
+            self.integrity.gaps.send_modify(|gaps| {
+                gaps.insert(partition.key, GapWait::default());
+            });
+        }
+    }
+
+    /// Returns the offset up to which a log, or the one that it is a copy of, may have been compacted.
+    pub fn compactable_end(&self, (id, index): PartitionKey, state: &PartitionState) -> Offset {
+        let published = self.options.published.get();
+        let is_plain = !state.settings.topic.cleanup.compact
+            && published.image.mirrors().topic(id).is_none()
+            && published.image.topic_by_id(id).is_some_and(|it| it.origin.is_none())
+            && published.image.partition(id, index).is_some_and(|it| it.restore().is_none());
+        state.log.as_ref().filter(|_| is_plain).map_or(WHOLE_LOG.end, Log::compacted_end)
+    }
+
+    /// Handles a read that has failed at an unexplained gap. Must not be called under the partition lock.
+    pub fn handle_gap(&self, partition: &Partition) {
+        if self.integrity.queue_gap(partition.key, true) >= GAP_READ_WAIT {
+            let mut state = partition.peek();
+            let end = self.compactable_end(partition.key, &state);
+            if let Some(log) = &mut state.log {
+                log.pass_compacted_gaps(end);
+            }
+        }
     }
 
     /// Follows the start, the progress and the end of a reassignment or a copy.
@@ -135,6 +172,10 @@ impl PlaneState {
         let offset = match error {
             LogError::Damaged { offsets, .. } => offsets.start.max(offset),
             LogError::Corrupt { .. } => offset,
+            LogError::UnexplainedGap { .. } => {
+                self.handle_gap(partition);
+                return error.code();
+            }
             _ => return error.code(),
         };
         let (published, (topic, index)) = (self.options.published.get(), partition.key);
@@ -156,12 +197,19 @@ impl Partition {
         self.peek().log.as_ref().map(Log::revision)
     }
 
+    /// See [`Log::check_gaps_decided`].
+    pub fn check_gaps_decided(&self, offsets: Range<Offset>) -> Result<(), LogError> {
+        self.peek().log.as_ref().map_or(Ok(()), |log| log.check_gaps_decided(offsets))
+    }
+
     /// Whether a prefetched read shows signs of unknown damage. Blocks on the file system.
     pub fn is_read_suspect(&self, offset: Offset, bytes_max: usize) -> bool {
         let bytes_max = bytes_max.min(CHECKED_BYTES_MAX);
         let read = self.peek().log.as_mut().map(|log| log.read(offset, bytes_max, log.end_offset(), true));
         match read {
-            Some(Ok(Some(slice))) => !slice.read().is_ok_and(|bytes| are_valid_batches(&bytes)),
+            Some(Ok(Some(slice))) => {
+                !slice.read().is_ok_and(|bytes| valid_end(&bytes).is_some_and(|it| it <= slice.end_offset))
+            }
             Some(Err(error @ (LogError::Corrupt { .. } | LogError::Io { .. }))) => !error.is_exhausted(),
             _ => false,
         }
@@ -170,11 +218,13 @@ impl Partition {
 
 /// Whether `bytes` are whole batches with valid CRCs and increasing offsets.
 pub fn are_valid_batches(bytes: &[u8]) -> bool {
-    let mut next = Offset::ZERO;
-    Batches::new(bytes).all(|batch| {
-        batch.is_ok_and(|it| {
-            it.check_crc().is_ok()
-                && std::mem::replace(&mut next, it.header.next_offset()) <= it.header.base_offset
-        })
+    valid_end(bytes).is_some()
+}
+
+/// Returns the offset after the batches, if they are valid.
+fn valid_end(bytes: &[u8]) -> Option<Offset> {
+    Batches::new(bytes).try_fold(Offset::ZERO, |next, batch| {
+        let batch = batch.ok()?;
+        (batch.check_crc().is_ok() && next <= batch.header.base_offset).then(|| batch.header.next_offset())
     })
 }

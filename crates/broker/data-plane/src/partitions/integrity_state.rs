@@ -3,18 +3,33 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::PoisonError;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use apply_plan::PartitionKey;
 use locks::{Mutex, MutexGuard, watch};
 use log::integrity::Damage;
-use model::{Offset, Timestamp, TopicPartition};
+use model::{Millis, Offset, Timestamp, TopicPartition};
 use private_rpc::diagnosis::DamageFinding;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// The number of findings that a broker retains. Its log names the earlier partitions.
 const FINDINGS_MAX: usize = 200;
+/// The rate at which a broker checks the headers of cached reads. Checking all would forfeit the gain of `sendfile`.
+const CHECKED_BYTES_PER_MS: u64 = 16 << 10;
+const CHECKED_BURST_BYTES: u64 = 16 << 20;
+/// The cost of the system call for a small read.
+const CHECKED_BYTES_MIN: u64 = 8 << 10;
+
+/// The state of a log that may have unexplained gaps.
+#[derive(Default)]
+pub struct GapWait {
+    /// The time at which a read or a verification first reached one.
+    pub since: Option<Instant>,
+    /// Whether a read has failed since the last attempt.
+    pub has_reader: bool,
+}
 
 /// The verification state of a broker. Take no partition lock while holding one of its locks.
 #[derive(Default)]
@@ -23,6 +38,10 @@ pub struct IntegrityState {
     pub suspects: watch::Sender<VecDeque<(PartitionKey, Range<Offset>)>>,
     /// The verifications for moves that have not started, each with the token that cancels it.
     pub moves: watch::Sender<BTreeMap<PartitionKey, CancellationToken>>,
+    /// The logs whose gaps are to be decided.
+    pub gaps: watch::Sender<BTreeMap<PartitionKey, GapWait>>,
+    /// The used budget for header checks, in bytes since the origin of the clock.
+    checked_bytes: AtomicU64,
     reported: Mutex<BTreeMap<PartitionKey, Vec<Damage>>>,
     stats: Mutex<IntegrityInspection>,
     findings: Mutex<VecDeque<(PartitionKey, Instant, DamageFinding)>>,
@@ -56,6 +75,30 @@ pub struct IntegrityInspection {
 }
 
 impl IntegrityState {
+    /// Whether the budget allows a check of the headers in a read of `bytes`. If so, charges it.
+    pub fn admits_header_check(&self, now: Millis, bytes: usize) -> bool {
+        let earned = now.get().saturating_mul(CHECKED_BYTES_PER_MS);
+        let cost = (bytes as u64).max(CHECKED_BYTES_MIN);
+        let is_admitted =
+            self.checked_bytes.load(Ordering::Relaxed).saturating_sub(earned) < CHECKED_BURST_BYTES;
+        if is_admitted {
+            self.checked_bytes.fetch_max(earned, Ordering::Relaxed);
+            self.checked_bytes.fetch_add(cost, Ordering::Relaxed);
+        }
+        is_admitted
+    }
+
+    /// Queues a log with an unexplained gap, and returns the time for which it has waited.
+    pub fn queue_gap(&self, key: PartitionKey, has_reader: bool) -> Duration {
+        let mut waited = Duration::ZERO;
+        self.gaps.send_modify(|gaps| {
+            let wait = gaps.entry(key).or_default();
+            wait.has_reader |= has_reader;
+            waited = wait.since.get_or_insert_with(Instant::now).elapsed();
+        });
+        waited
+    }
+
     /// Locks the damage of the replicas that heartbeats report.
     pub fn reported(&self) -> MutexGuard<'_, BTreeMap<PartitionKey, Vec<Damage>>> {
         self.reported.lock().unwrap_or_else(PoisonError::into_inner)

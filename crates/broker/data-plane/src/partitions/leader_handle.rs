@@ -298,10 +298,22 @@ impl LeaderHandle {
     }
 
     /// Reads whole batches from the one that contains `from`: about `bytes_max` bytes, but at least one
-    /// batch. Returns `None` at the log end.
+    /// batch. Returns `None` at the log end, and waits at an unexplained gap.
     pub async fn read(&self, from: Offset, bytes_max: usize) -> Result<Option<Vec<u8>>, LeaderHandleError> {
-        let this = self.clone();
-        self.blocking().run(move || this.read_blocking(from, bytes_max)).await
+        const GAP_BACKOFF: Duration = Duration::from_millis(100);
+        loop {
+            let this = self.clone();
+            let read = self.blocking().run(move || this.read_blocking(from, bytes_max)).await;
+            let is_at_gap = matches!(
+                read,
+                Err(LeaderHandleError::Log(AppendError::Log(log::LogError::UnexplainedGap { .. })))
+            );
+            if !is_at_gap || self.plane.stop.is_cancelled() {
+                return read;
+            }
+            self.plane.handle_gap(&self.partition);
+            tokio::time::sleep(GAP_BACKOFF).await;
+        }
     }
 
     fn read_blocking(&self, from: Offset, bytes_max: usize) -> Result<Option<Vec<u8>>, LeaderHandleError> {

@@ -39,6 +39,10 @@ fn read(
     state.used_at = Some(now);
     state.repair.pause_compaction(now);
     let log = state.log.as_mut().ok_or(OFFLINE)?;
+    if is_verified {
+        // No digest proves this repair, so it would copy the gap.
+        log.check_gaps_decided(start..start.next()).map_err(|it| it.to_string())?;
+    }
     // A read in a gap must not continue in the next segment, which may be unverified.
     if let Some(segment) = log.begin_verify(start, VerifyOptions::default()) {
         end = end.min(segment.offsets().end);

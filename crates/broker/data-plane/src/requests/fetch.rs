@@ -349,11 +349,8 @@ impl FetchContext {
         let mut result = match read {
             Ok(out) => {
                 let at_end = out.is_at_end.then_some(version);
-                let cold = (out.is_cold || is_repeated).then(|| ColdRead {
-                    partition: partition.clone(),
-                    at,
-                    is_repeated,
-                });
+                let is_cold = out.is_cold || is_repeated || (first && self.is_misordered(&out, now));
+                let cold = is_cold.then(|| ColdRead { partition: partition.clone(), at, is_repeated });
                 let available_bytes = out
                     .records
                     .as_ref()
@@ -367,6 +364,14 @@ impl FetchContext {
         result
     }
 
+    /// Whether a consumer's read is found to have a header that would make it skip records.
+    fn is_misordered(&self, out: &LogReadResult, now: model::Millis) -> bool {
+        self.reader.is_none()
+            && out.records.as_ref().is_some_and(|slice| {
+                self.plane.integrity.admits_header_check(now, slice.len) && !slice.has_ordered_offsets()
+            })
+    }
+
     fn failed_read(
         &self,
         fetched: &CachedPartition,
@@ -377,7 +382,8 @@ impl FetchContext {
         let code = self.plane.handle_read_error(partition, offset, error);
         let is_known = matches!(
             error,
-            PartitionError::RemoteStorageUnavailable | PartitionError::Log(LogError::Damaged { .. })
+            PartitionError::RemoteStorageUnavailable
+                | PartitionError::Log(LogError::Damaged { .. } | LogError::UnexplainedGap { .. })
         );
         if !is_known
             && matches!(error, PartitionError::Log(_))

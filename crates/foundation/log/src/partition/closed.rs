@@ -111,6 +111,7 @@ impl Log {
     /// the range.
     pub fn segment_data(&mut self, range: Range<Offset>) -> Result<SegmentData, LogError> {
         self.check_undamaged(range.clone())?;
+        self.check_gaps_decided(range.clone())?;
         let located = self.locate(range.start, usize::MAX, range.end, true)?;
         let path = self.segments[self.segment_index(range.start)].path(&self.dir);
         let Some((index, batches)) = located.filter(|(_, batches)| batches.end_offset == range.end) else {

@@ -12,7 +12,7 @@ use crate::segment::{BatchCursor, HeaderMismatch};
 
 impl Log {
     /// Like [`Log::read`], but fails with [`LogError::Corrupt`] if a header is unexpected. The caller must then have that
-    /// segment verified.
+    /// segment verified. It crosses no unexplained gap, which would pass for compaction in a copy.
     pub fn read_checked(
         &mut self,
         from: Offset,
@@ -20,7 +20,8 @@ impl Log {
         upper: Offset,
         at_least_one: bool,
     ) -> Result<Option<FileSlice>, LogError> {
-        let Some((index, slice)) = self.locate(from, max_bytes, upper, at_least_one)? else {
+        let Some((index, slice)) = self.locate_across(from..upper, max_bytes, at_least_one, |_| false)?
+        else {
             return Ok(None);
         };
         let (start, mut next) = (slice.position as u32, from);
@@ -35,6 +36,26 @@ impl Log {
             next = batch.header.next_offset();
         }
         Ok(Some(slice))
+    }
+
+    /// Fails if a read of `from`, which has found `first` in segment `index`, would skip offsets that the log had. Does no IO.
+    pub(super) fn check_first_batch(
+        &mut self,
+        index: usize,
+        from: Offset,
+        first: Option<&BatchHeader>,
+    ) -> Result<(), LogError> {
+        let from = from.max(self.segments[index].base_offset);
+        if first.is_some_and(|it| it.base_offset <= from || it.is_legacy_wrapper())
+            || model::is_planted!(ReadSkipsDamage)
+        {
+            return Ok(());
+        }
+        let is_listed = self.expected_summary(index).is_some_and(|it| (it.gaps_end..it.end).contains(&from));
+        if is_listed || first.is_some_and(|it| it.base_offset >= self.segment_end(index)) {
+            return self.report_mismatch(index, from);
+        }
+        Ok(())
     }
 
     fn has_unexpected_offset(&self, header: &BatchHeader, next: Offset) -> bool {

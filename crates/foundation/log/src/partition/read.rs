@@ -8,6 +8,7 @@ use disk::DiskFile;
 use model::{LeaderEpoch, Offset, Timestamp};
 use records::batch::BatchRef;
 
+use crate::damage::GapHold;
 use crate::error::LogError;
 use crate::partition::Log;
 use crate::segment::{BatchCursor, FileBatch, LogSegment, ScanError};
@@ -52,6 +53,19 @@ impl FileSlice {
         }
         Ok(bytes)
     }
+
+    /// Whether the headers are valid, and their offsets increase up to at most `end_offset`. No CRC covers that.
+    pub fn has_ordered_offsets(&self) -> bool {
+        let (start, mut next) = (self.position as u32, Offset::ZERO);
+        let mut cursor = BatchCursor::new(self.file.clone(), start, start + self.len as u32);
+        loop {
+            match cursor.next() {
+                Ok(Some(batch)) if batch.header.base_offset >= next => next = batch.header.next_offset(),
+                Ok(None) => return next <= self.end_offset,
+                _ => return false,
+            }
+        }
+    }
 }
 
 /// The result of a timestamp lookup.
@@ -70,7 +84,7 @@ impl Log {
     /// end at or below `upper`.
     ///
     /// With `at_least_one`, the first batch is returned even if it exceeds `max_bytes`. Returns `None` if
-    /// there is nothing to read. A read stops before damage, and fails at it.
+    /// there is nothing to read. A read stops before damage or an unexplained gap, and fails at it.
     pub fn read(
         &mut self,
         from: Offset,
@@ -81,6 +95,15 @@ impl Log {
         Ok(self.locate(from, max_bytes, upper, at_least_one)?.map(|(_, slice)| slice))
     }
 
+    /// Like [`Log::read`], but crosses unexplained gaps. Only for the inspection of a log.
+    pub fn read_stored(
+        &mut self,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+    ) -> Result<Option<FileSlice>, LogError> {
+        Ok(self.locate_across(offsets, max_bytes, true, |_| true)?.map(|(_, slice)| slice))
+    }
+
     /// Like [`Log::read`], but also returns the index of the segment.
     pub(super) fn locate(
         &mut self,
@@ -89,11 +112,22 @@ impl Log {
         upper: Offset,
         at_least_one: bool,
     ) -> Result<Option<(usize, FileSlice)>, LogError> {
+        self.locate_across(from..upper, max_bytes, at_least_one, |it| it.is_passable)
+    }
+
+    /// Like [`Log::locate`], and `crosses` selects the unexplained gaps that are skipped.
+    pub(super) fn locate_across(
+        &mut self,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+        at_least_one: bool,
+        crosses: fn(&GapHold) -> bool,
+    ) -> Result<Option<(usize, FileSlice)>, LogError> {
+        let (from, upper) = (offsets.start, offsets.end.min(self.end_offset));
         self.check_in_range(from)?;
         if max_bytes == 0 && !at_least_one {
             return Ok(None);
         }
-        let upper = upper.min(self.end_offset);
         let mut index = self.segment_index(from);
         if let Some(slice) = self.read_recent_writes(index, from..upper, max_bytes)? {
             return Ok(Some((index, slice)));
@@ -110,6 +144,10 @@ impl Log {
             let (upper, precedes_damage) = damage.map_or((upper, false), |it| (it.offsets.start, true));
             // Compaction may have removed the rest of the segment.
             let Some(first) = first else {
+                self.check_first_batch(index, from, None)?;
+                if self.segments[index].gap_hold.as_deref().is_some_and(|it| !crosses(it)) {
+                    return Err(self.gap_error(self.segment_end(index)));
+                }
                 index += 1;
                 continue;
             };
@@ -123,6 +161,7 @@ impl Log {
                 );
                 return Err(LogError::Corrupt { path: self.segments[index].path(&self.dir), reason });
             }
+            self.check_first_batch(index, from, Some(&first.header))?;
             if first.header.next_offset() > upper {
                 return Ok(None);
             }

@@ -28,7 +28,8 @@ use crate::transactions::TransactionIndex;
 use crate::trash::remove::{self, Clearance};
 
 impl Log {
-    /// Locates the first batches of a range for the repair of another replica.
+    /// Locates the first batches of a range for the repair of another replica. It crosses unexplained gaps, so that two
+    /// replicas can decide the same one.
     pub fn read_for_repair(
         &mut self,
         offsets: Range<Offset>,
@@ -37,13 +38,13 @@ impl Log {
         self.check_in_range(offsets.start)?;
         self.check_in_range(offsets.start.next())?;
         let mut end = offsets.end.min(self.end_offset);
-        let mut located = self.locate(offsets.start, bytes_max, end, true)?;
+        let mut located = self.locate_across(offsets.start..end, bytes_max, true, |_| true)?;
         // A batch across the end of the range must not look like a gap.
         if located.is_none()
             && let Some(across) = self.batch_at(offsets.start)?.filter(|it| it.base_offset < end)
         {
             end = across.next_offset();
-            located = self.locate(offsets.start, bytes_max, end, true)?;
+            located = self.locate_across(offsets.start..end, bytes_max, true, |_| true)?;
         }
         let path = self.segments[located.as_ref().map_or(0, |(index, _)| *index)].path(&self.dir);
         let batches = located.map(|(_, it)| (it.file, it.position..it.position + it.len as u64));
@@ -83,6 +84,10 @@ impl Log {
             RepairScope::Ranges | RepairScope::AcceptLoss => (index..index + 1, (Offset::ZERO, 0)),
         };
         let (base, last) = (self.segments[range.start].base_offset, range.end - 1);
+        // The staged segment is listed, with any gap that it copies.
+        if self.segments[last].gap_hold.is_some() && fetched_end < self.segment_end(last) {
+            return Err(self.gap_error(self.segment_end(last)).into());
+        }
         if range.end == self.segments.len() {
             self.roll(self.end_offset)?;
         }

@@ -157,6 +157,7 @@ impl Log {
             segment.close_file();
         }
         truncate_damage(&mut segment.damage, new_end);
+        segment.gap_hold = None;
         segment.summary = summary.filter(|_| segment.damage.last().is_none_or(|it| it.span.end < position));
         self.dir_unsynced |= position == 0;
         (self.start_offset, self.end_offset, self.recovery_point) =

@@ -56,7 +56,7 @@ impl Log {
     pub fn finish_verify(&mut self, verifier: Verifier) -> Result<VerifyOutcome, LogError> {
         assert!(verifier.is_done(), "{}: a verification is incomplete", self.dir.display());
         self.prepare_write()?;
-        let Verifier { view, check, mut damage, .. } = verifier;
+        let Verifier { view, check, mut damage, undecided, .. } = verifier;
         let Some(index) = self.index_of(&view) else { return Ok(VerifyOutcome::Stale) };
         let (size, end) = (self.segments[index].size, self.segment_end(index));
         // Appends since the snapshot may have gone to a file that no longer has a name.
@@ -65,7 +65,7 @@ impl Log {
         {
             (tail.span.end, tail.offsets.end) = (size, end);
         }
-        let is_intact = damage.is_empty();
+        let is_intact = damage.is_empty() && undecided.is_none();
         let affects_transactions = self.segments[index].damage.iter().any(Damage::affects_transactions);
         if self.segments[index].has_other_damage(&damage) {
             // The handle with the unsynced writes must report their errors before it is closed.
@@ -79,11 +79,21 @@ impl Log {
         } else if let Some(mismatch) = &mut self.segments[index].header_mismatch {
             *mismatch = HeaderMismatch::Harmless;
         }
+        match undecided {
+            Some(gap) if self.segments[index].summary.is_none() => {
+                self.segments[index].gap_hold.get_or_insert_default().undecided = Some(gap);
+            }
+            _ => self.segments[index].gap_hold = None,
+        }
         if is_intact && self.segments[index].summary.is_none() {
             let (summary, is_closed) =
                 (self.extend_summary(index, check.actual, size), index + 1 < self.segments.len());
             self.segments[index].summary = summary.map(|it| if is_closed { it.closed_at(end) } else { it });
             if is_closed {
+                if size == 0 {
+                    // The manifest lists no empty segment.
+                    self.manifest.contents.compacted_end = self.manifest.contents.compacted_end.max(end);
+                }
                 self.manifest.is_dirty = true;
                 self.store_manifest()?;
             } else if let Some(synced) = summary.filter(|it| it.end <= self.recovery_point) {
@@ -289,7 +299,7 @@ impl Log {
         let options = VerifyOptions {
             bypasses_cache: options.bypasses_cache || !segment.damage.is_empty(),
             forbids_gaps: segment.damage.iter().any(|it| it.span.is_empty())
-                || (options.forbids_gaps && is_unlisted && end > self.compacted_end()),
+                || (options.forbids_gaps && is_unlisted),
         };
         Verifier::new(self.segment_view(index, end), options)
     }

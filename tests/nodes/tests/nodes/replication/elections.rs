@@ -277,7 +277,7 @@ fn reassignment_waits_while_the_leader_lacks_an_oldest_segment_that_no_manifest_
             cluster.disk(2).remove_file(Path::new("/data/t-0/00000000000000000000.log")).expect("it exists");
             cluster
                 .disk(2)
-                .remove_file(&Path::new("/data").join(log::integrity::prefixes::FILE_NAME))
+                .remove_file(&Path::new("/data/t-0").join(log::integrity::MANIFEST_FILE))
                 .expect("it exists");
             start(&mut cluster, &[2]).await;
             reassign(&client, "t", &[2, 1]).await;

@@ -65,8 +65,10 @@ async fn run_pass(
 ) -> PassOutcome {
     // The pass itself compares the other segments with their digests.
     if let Err(error) = verify_unlisted(plane, partition, plan.removal.end).await {
-        let is_obsolete = plane.stop.is_cancelled() || partition.revision().is_none();
-        return if is_obsolete { PassOutcome::Aborted } else { handle_log_error(partition, &error) };
+        let may_retry = plane.stop.is_cancelled()
+            || partition.revision().is_none()
+            || matches!(error, LogError::UnexplainedGap { .. });
+        return if may_retry { PassOutcome::Aborted } else { handle_log_error(partition, &error) };
     }
     let (owner, time) = (partition.clone(), plane.options.clock.agreed());
     match plane.options.blocking.run(move || begin(&owner, plan, horizon, limits, time)).await {

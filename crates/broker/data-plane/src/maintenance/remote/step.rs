@@ -105,6 +105,7 @@ pub async fn run_step(
                 // The next step fails at new damage, or locates the repaired segment.
                 return Ok(StepOutcome::More);
             }
+            partition.check_gaps_decided(segment_upload.id.base..segment_upload.end)?;
             match upload(&writer, *segment_upload, &epochs).await? {
                 Some(manifest) => writer.write(None, manifest).await?,
                 None => return Ok(StepOutcome::More),
@@ -223,6 +224,10 @@ fn decide(
         return Ok(TieringAction::Idle);
     }
     let (log, _) = state.as_leader_in(Some(epoch))?;
+    if manifest.end().is_none() && manifest.start() < log.start_offset() {
+        // The first upload sets the start of the partition.
+        log.check_start_decided()?;
+    }
     let extract = log.segment_data(range.clone())?;
     if let Some(end) = manifest.end().filter(|&end| extract.base < end) {
         // The remote log ends at a batch boundary, so this base offset is corrupt. No checksum covers it.

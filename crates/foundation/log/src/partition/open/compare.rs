@@ -14,7 +14,7 @@ use crate::manifest::LogManifest;
 use crate::partition::Log;
 use crate::partition::listing::ignore_temporary;
 use crate::repair::STAGED_SUFFIX;
-use crate::segment::{INDEX_SUFFIX, LOG_SUFFIX, LogSegment, file_name, parse_name};
+use crate::segment::{BatchCursor, INDEX_SUFFIX, LOG_SUFFIX, LogSegment, file_name, parse_name};
 use crate::summary::SummaryCheck;
 use crate::trash::remove;
 
@@ -119,6 +119,7 @@ impl Log {
         let bases = entries.iter().filter(|it| !it.is_dir).filter_map(|it| parse_name(&it.name, LOG_SUFFIX));
         let mut segments = bases.map(|base| self.load_segment(base)).collect::<Result<Vec<_>, _>>()?;
         segments.sort_by_key(|it| it.base_offset);
+        self.remove_stray_segments(&mut segments)?;
         let manifest = &self.manifest.contents;
         let listed = manifest.segments.values().map(|it| (it.base, it.end));
         let required: Vec<_> =
@@ -134,11 +135,13 @@ impl Log {
                     .get(&it)
                     .is_none_or(|listed| listed.size < segments[at - 1].size)
                     && LogEnd::of_segment(self.disk.as_ref(), &self.dir, it).is_ok_and(|it| it > base)
+                    && !self.is_renamed(&segments[at - 1], base)
             };
             let is_missing = previous != Some(base);
             if segments.get(at).is_some_and(|next| next.base_offset < end)
                 || (is_missing && (end <= start || previous.is_some_and(covers)))
             {
+                self.manifest.contradicted.extend((end > start).then_some(base..end));
                 self.manifest.contents.remove(&(base..base.next()));
                 self.manifest.is_dirty = true;
             } else if is_missing {
@@ -146,6 +149,37 @@ impl Log {
             }
         }
         Ok(segments)
+    }
+
+    /// Removes the empty files that would hide the rest of a listed segment.
+    fn remove_stray_segments(&mut self, segments: &mut Vec<LogSegment>) -> Result<(), LogError> {
+        let mut index = 1;
+        while let Some(stray) = segments.get(index) {
+            let previous = &segments[index - 1];
+            let listed = self.manifest.contents.segments.get(&previous.base_offset);
+            if stray.size > 0
+                || !listed.is_some_and(|it| it.size == previous.size && stray.base_offset < it.end)
+            {
+                index += 1;
+                continue;
+            }
+            let path = stray.path(&self.dir);
+            self.trash
+                .clear_leftovers(&self.dir, &[])
+                .and_then(|clearance| remove::segment(self.disk.as_ref(), &self.dir, stray, &clearance))
+                .map_err(LogError::io("remove", &path))?;
+            self.repairs.push(format!("{}: removed an empty file within another segment", path.display()));
+            segments.remove(index);
+        }
+        Ok(())
+    }
+
+    /// Whether `segment` is the one that is listed at `base`, under a lower name.
+    fn is_renamed(&self, segment: &LogSegment, base: Offset) -> bool {
+        self.manifest.contents.segments.get(&base).is_some_and(|it| it.size == segment.size)
+            && segment.file(self.disk.as_ref(), &self.dir).is_ok_and(|file| {
+                BatchCursor::new(file, 0, segment.size).peek_header().is_ok_and(|it| it.base_offset >= base)
+            })
     }
 
     /// Applies the manifest to the segments, and finds the damage of those that are too short. Returns a report if the
@@ -175,6 +209,8 @@ impl Log {
             let whole = listed.filter(|it| it.size == size).or(segment.summary);
             segment.summary =
                 next.map_or(whole, |next| whole.filter(|it| it.end == next).map(|it| it.closed_at(next)));
+            let contradicted = listed.filter(|it| it.is_closed && segment.summary.is_none());
+            self.manifest.contradicted.extend(contradicted.map(|it| it.base..it.end));
             if !is_explained {
                 self.recover_damage(index, params)?;
             }

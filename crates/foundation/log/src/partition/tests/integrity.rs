@@ -2,6 +2,7 @@
 
 mod crashes;
 mod damaged;
+mod gaps;
 
 use std::ops::Range;
 
@@ -346,6 +347,12 @@ fn manifests_are_discarded_after_another_broker_has_written_the_recovery_points(
     prefixes::write(&disk, dir, &prefixes::encode(&stored)).expect("no fault");
     checkpoint::write(&disk, dir, RECOVERY_POINT, &points).expect("no fault");
     assert_eq!(prefixes::load(&disk, dir, &points).expect("no fault"), stored);
+    disk.remove_file(&dir.join(prefixes::FILE_NAME)).expect("exists");
+    assert!(prefixes::load(&disk, dir, &points).expect("no fault").is_empty());
+    assert!(
+        disk.exists(&log.dir.join(MANIFEST_FILE)).expect("no fault"),
+        "a lost file is no sign of another broker"
+    );
 
     disk::write_atomically(&disk, &dir.join(RECOVERY_POINT), b"0\n1\nt 0 40\n").expect("no fault");
     disk.remove_file(&path(0)).expect("exists");

@@ -1,0 +1,123 @@
+//! Finds the records that a peer has in a gap of this log, and that compaction cannot have removed.
+//!
+//! Such a record has a key and a value, is committed, and no later record has its key. Every doubt, such as a hash
+//! collision, counts for compaction.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hasher};
+use std::ops::Range;
+
+use model::Offset;
+use records::batch::{BatchRef, Batches, EndMarker};
+
+/// Further keys in a gap are ignored.
+const KEYS_MAX: usize = 100_000;
+/// The limit on a batch's decompressed size, the same as for produce requests.
+const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
+
+/// The records in a gap that no batch so far has superseded.
+#[derive(Default)]
+pub(super) struct LiveKeys {
+    gap: Range<Offset>,
+    /// The offset and the producer ID of each record, by the hash of its key.
+    records: BTreeMap<u64, (Offset, i64)>,
+    /// The first offset of each producer whose marker is still to come.
+    open: BTreeMap<i64, Offset>,
+}
+
+impl LiveKeys {
+    pub fn new(gap: Range<Offset>) -> Self {
+        Self { gap, ..Self::default() }
+    }
+
+    /// Returns the offset of a remaining record.
+    pub fn any_offset(&self) -> Option<Offset> {
+        self.records.values().next().map(|(offset, _)| *offset)
+    }
+
+    /// Applies the next batches of the peer, or later ones of this log, whose cleaner may have removed markers.
+    pub fn apply(&mut self, bytes: &[u8], is_peer: bool) {
+        for batch in Batches::new(bytes).map_while(Result::ok) {
+            if batch.header.is_control() {
+                if is_peer {
+                    self.end_transaction(
+                        batch.header.producer_id,
+                        EndMarker::read(&batch).is_some_and(|it| it.commit),
+                    );
+                }
+            } else if batch.header.count != 0 && self.apply_records(&batch).is_none() {
+                self.records.clear();
+            }
+        }
+    }
+
+    /// Removes the records of open transactions, because their markers cannot be read.
+    pub fn abort_open(&mut self) {
+        while let Some(producer) = self.open.keys().next().copied() {
+            self.end_transaction(producer, false);
+        }
+    }
+
+    fn end_transaction(&mut self, producer: i64, commits: bool) {
+        if let Some(first) = self.open.remove(&producer).filter(|_| !commits) {
+            self.records.retain(|_, (offset, id)| *id != producer || *offset < first);
+        }
+    }
+
+    fn apply_records(&mut self, batch: &BatchRef<'_>) -> Option<()> {
+        let (producer, records) = (batch.header.producer_id, batch.records(DECOMPRESSED_BYTES_MAX).ok()?);
+        for record in records.iter() {
+            let record = record.ok()?;
+            let Some(key) = record.key else { continue };
+            let mut hasher = DefaultHasher::new();
+            hasher.write(key);
+            self.records.remove(&hasher.finish());
+            if self.gap.contains(&record.offset) && record.value.is_some() && self.records.len() < KEYS_MAX {
+                self.records.insert(hasher.finish(), (record.offset, producer));
+                if batch.header.is_transactional() {
+                    self.open.entry(producer).or_insert(record.offset);
+                }
+            }
+        }
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{LeaderEpoch, ProducerEpoch, ProducerId, Timestamp};
+    use records::batch::{BatchBuilder, BatchProducer, NewRecord};
+
+    use super::*;
+
+    #[test]
+    fn a_record_is_live_only_if_it_is_committed_and_the_last_of_its_key() {
+        let (id, epoch, leader_epoch) = (ProducerId::new(7), ProducerEpoch::new(0), LeaderEpoch::new(0));
+        let record = |offset, key: &str, value: Option<&str>| {
+            let mut builder = BatchBuilder::new(Offset::new(offset), leader_epoch)
+                .producer(BatchProducer { id, epoch, base_sequence: 0 }, true);
+            builder.push(&NewRecord {
+                key: Some(key.as_bytes()),
+                value: value.map(str::as_bytes),
+                ..NewRecord::default()
+            });
+            let mut bytes = Vec::new();
+            builder.finish(&mut bytes).expect("no codec");
+            bytes
+        };
+        for (value, commit, later_key, is_live) in [
+            (Some("v"), true, "b", true),
+            (Some("v"), true, "a", false),
+            (Some("v"), false, "b", false),
+            (None, true, "b", false),
+        ] {
+            let mut keys = LiveKeys::new(Offset::ZERO..Offset::new(1));
+            keys.apply(&record(0, "a", value), true);
+            let marker = EndMarker { commit, coordinator_epoch: 0 };
+            keys.apply(&marker.to_batch(id, epoch, Timestamp::new(0), (Offset::new(1), leader_epoch)), true);
+            keys.apply(&record(2, later_key, None), true);
+            keys.abort_open();
+            assert_eq!(keys.any_offset().is_some(), is_live, "{value:?} {commit} {later_key}");
+        }
+    }
+}

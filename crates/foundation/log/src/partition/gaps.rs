@@ -1,0 +1,84 @@
+//! Stops reads, uploads, compaction, copies and repairs at a gap that the manifest does not explain.
+//!
+//! Only a closed, unlisted segment can end with such a gap. Its hold ends when it is found to have none, or when a
+//! verification lists the segment or records the gap as damage.
+
+use std::ops::Range;
+
+use model::Offset;
+
+use crate::damage::Gap;
+use crate::error::LogError;
+use crate::log_end::LogEnd;
+use crate::partition::Log;
+
+impl Log {
+    /// Puts a hold on each possible gap of a newly opened log. The caller must have them decided. Does no IO.
+    pub fn hold_gaps(&mut self) {
+        for segment in self.segments.iter_mut().rev().skip(1).filter(|it| it.summary.is_none()) {
+            segment.gap_hold.get_or_insert_default();
+        }
+        self.manifest.is_start_undecided = self.lacks_oldest_segments();
+    }
+
+    /// Returns the offsets of each segment with a hold, and its gap if that is undecided.
+    pub fn held_segments(&self) -> impl Iterator<Item = (Range<Offset>, Option<Gap>)> {
+        self.segment_range(&(self.start_offset..self.end_offset)).filter_map(move |index| {
+            let segment = &self.segments[index];
+            Some((segment.base_offset..self.segment_end(index), segment.gap_hold.as_ref()?.undecided.clone()))
+        })
+    }
+
+    /// Returns a function that finds out, without the log's lock, whether the batches of a `segment` reach its end.
+    pub fn probe_segment_end(&self, segment: Range<Offset>) -> Box<dyn FnOnce() -> bool + Send> {
+        let (disk, dir) = (self.disk.clone(), self.dir.clone());
+        Box::new(move || {
+            LogEnd::of_segment(disk.as_ref(), &dir, segment.start).is_ok_and(|it| it == segment.end)
+        })
+    }
+
+    /// Ends the hold on the segment at `base`, which has no gap.
+    pub fn release_hold(&mut self, base: Offset) {
+        if let Ok(index) = self.segments.binary_search_by_key(&base, |it| it.base_offset) {
+            self.segments[index].gap_hold.take_if(|it| it.undecided.is_none());
+        }
+    }
+
+    /// Records that no other replica has the [missing oldest segments](Self::lacks_oldest_segments).
+    pub fn release_start(&mut self) {
+        self.manifest.is_start_undecided = false;
+    }
+
+    /// Lets consumers cross the gaps that end at or below `compacted_end`, or follow signs of compaction.
+    pub fn pass_compacted_gaps(&mut self, compacted_end: Offset) {
+        for index in 0..self.segments.len() {
+            let is_compacted = self.segment_end(index) <= compacted_end;
+            if let Some(hold) = &mut self.segments[index].gap_hold {
+                hold.is_passable =
+                    is_compacted || hold.undecided.as_ref().is_some_and(|it| it.follows_compaction);
+            }
+        }
+    }
+
+    /// Fails if the verification of a segment with any of `offsets` has left its gap undecided.
+    pub fn check_gaps_decided(&self, offsets: Range<Offset>) -> Result<(), LogError> {
+        let range = self.segment_range(&(offsets.start.max(self.start_offset)..offsets.end));
+        let gap = self.segments[range].iter().find_map(|it| it.gap_hold.as_ref()?.undecided.as_ref());
+        gap.map_or(Ok(()), |it| Err(self.gap_error(it.offsets.end)))
+    }
+
+    /// Fails if the oldest segments are missing, and another replica may have them.
+    pub fn check_start_decided(&self) -> Result<(), LogError> {
+        let is_undecided = self.manifest.is_start_undecided && self.lacks_oldest_segments();
+        if is_undecided { Err(self.gap_error(self.start_offset)) } else { Ok(()) }
+    }
+
+    /// Returns the listed offsets that the files contradicted at startup. The caller must have them verified.
+    pub fn take_contradicted(&mut self) -> Vec<Range<Offset>> {
+        std::mem::take(&mut self.manifest.contradicted)
+    }
+
+    pub(super) fn gap_error(&self, end: Offset) -> LogError {
+        LogError::UnexplainedGap { path: self.dir.clone(), end }
+    }
+}

@@ -1,0 +1,101 @@
+//! Tests of gaps that no manifest explains, and of files that contradict the manifest.
+
+use super::*;
+
+/// Returns a log without its manifest and the segment at `base`.
+fn without_segment(disk: &MemDisk, base: i64) -> Log {
+    let log = filled(disk, SEGMENT_BYTES);
+    disk.remove_file(&path(base)).expect("exists");
+    disk.remove_file(&log.dir.join(MANIFEST_FILE)).expect("exists");
+    let mut log = restart(&log, RecoveryParams { synced_prefix: None, ..checkpoint(&log) });
+    log.hold_gaps();
+    log
+}
+
+fn decide_first_gap(log: &mut Log, decide: fn(&mut crate::integrity::Verifier)) {
+    let options = VerifyOptions { forbids_gaps: true, bypasses_cache: false };
+    let mut verifier = log.begin_verify(Offset::ZERO, options).expect("a segment");
+    verifier.step(usize::MAX).expect("no fault");
+    assert_eq!(verifier.gap().map(|it| (it.offsets, it.follows_compaction)), Some((range(10, 20), false)));
+    decide(&mut verifier);
+    log.finish_verify(verifier).expect("no fault");
+}
+
+fn read_at(log: &mut Log, offset: i64) -> Result<Option<crate::FileSlice>, LogError> {
+    log.read(Offset::new(offset), 1_000, Offset::new(40), true)
+}
+
+#[test]
+fn a_gap_is_not_crossed_until_it_is_explained_once() {
+    let mut log = without_segment(&MemDisk::new(), 10);
+    assert!(matches!(read_at(&mut log, 10), Err(LogError::UnexplainedGap { .. })));
+    assert!([8, 20, 30].into_iter().all(|it| read_at(&mut log, it).is_ok()));
+    decide_first_gap(&mut log, |it| it.defer_gap());
+    log.pass_compacted_gaps(Offset::ZERO);
+    assert!(read_at(&mut log, 10).is_err());
+    log.pass_compacted_gaps(Offset::new(20));
+    assert!(read_at(&mut log, 10).is_ok());
+    assert!(log.read_checked(Offset::new(10), 1, Offset::new(40), true).is_err());
+    assert!(matches!(log.segment_data(range(0, 20)), Err(LogError::UnexplainedGap { .. })));
+    decide_first_gap(&mut log, |it| it.allow_gap());
+    let mut log = restart(&log, checkpoint(&log));
+    log.hold_gaps();
+    assert!(read_at(&mut log, 10).is_ok());
+}
+
+#[test]
+fn the_repair_of_other_damage_waits_for_the_gap_of_its_segment() {
+    let disk = MemDisk::new();
+    let mut log = without_segment(&disk, 10);
+    inject(&disk, &mut log, 2, PAYLOAD);
+    decide_first_gap(&mut log, |it| it.defer_gap());
+    assert_eq!(damage(&log), [(2, 4)]);
+    assert!(repair(&mut log, &mut [peer()], RepairScope::Ranges).is_err());
+    decide_first_gap(&mut log, |_| {});
+    repair(&mut log, &mut [peer()], RepairScope::Ranges).expect("repaired");
+    assert_contains(&mut log, 0, 40);
+}
+
+#[test]
+fn a_missing_start_is_undecided_until_it_is_released() {
+    let mut log = without_segment(&MemDisk::new(), 0);
+    assert!(log.check_start_decided().is_err());
+    log.release_start();
+    assert!(log.check_start_decided().is_ok());
+}
+
+#[test]
+fn a_stray_empty_segment_hides_no_records() {
+    let disk = MemDisk::new();
+    let log = filled(&disk, SEGMENT_BYTES);
+    for base in [13, 16, 34] {
+        disk.open(&path(base), OpenMode::ReadWrite).expect("no fault");
+    }
+    let mut log = restart(&log, checkpoint(&log));
+    assert_eq!(log.integrity(range(0, 40)), Integrity::Verified);
+    assert_contains(&mut log, 0, 40);
+}
+
+#[test]
+fn a_renamed_segment_is_missing_and_hides_no_records() {
+    let disk = MemDisk::new();
+    let log = filled(&disk, SEGMENT_BYTES);
+    disk.rename(&path(20), &path(14)).expect("exists");
+    let mut log = restart(&log, checkpoint(&log));
+    assert_eq!(log.take_contradicted(), vec![range(10, 20)]);
+    assert!(read_at(&mut log, 14).is_err());
+    assert!(damage(&log).contains(&(20, 30)));
+}
+
+#[test]
+fn a_changed_base_offset_is_found_in_batches_that_this_process_wrote() {
+    for (offset, bits) in [(20, 16), (24, 1), (28, 16), (28, 64)] {
+        let disk = MemDisk::new();
+        let mut log = filled(&disk, SEGMENT_BYTES);
+        let is_ordered =
+            |log: &mut Log| read_at(log, 20).is_ok_and(|it| it.expect("a batch").has_ordered_offsets());
+        assert!(is_ordered(&mut log));
+        inject(&disk, &mut log, offset, Fault::Flip(7, bits));
+        assert!(!is_ordered(&mut log) && read_at(&mut log, offset).is_err(), "{offset} {bits}");
+    }
+}

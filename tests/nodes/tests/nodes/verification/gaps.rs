@@ -1,0 +1,68 @@
+//! Other replicas decide whether an unlisted gap in a compacted topic is a loss.
+
+use ::records::batch::{BatchBuilder, NewRecord};
+use model::{LeaderEpoch, Timestamp};
+
+use super::*;
+
+/// Returns a cluster in which only node 2 runs a replica of `t`. It lacks its manifest and the second of `keys`.
+async fn start_with_gap(keys: [&str; 3]) -> (Cluster, WireUuid) {
+    let mut cluster = Cluster::start_with(1, 3).await;
+    let client = cluster.client(2).await;
+    // The lag prevents compaction.
+    let configs = [
+        ("internal.segment.bytes", "100"),
+        ("cleanup.policy", "compact"),
+        ("min.compaction.lag.ms", "1000000000000"),
+    ];
+    create_on(&client, "t", &[2, 3], &configs).await;
+    wait_for_isr(&client, "t", "2 [2, 3]").await;
+    for key in keys.map(|it| Some(it.as_bytes())) {
+        let (mut builder, mut bytes) = (BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0)), Vec::new());
+        let timestamp = Timestamp::new(1_700_000_000_000);
+        builder.push(&NewRecord { timestamp, key, value: key, ..NewRecord::default() });
+        builder.finish(&mut bytes).expect("no codec");
+        assert!(produce(&client, "t", -1, bytes.into()).await.is_ok());
+    }
+    let (_, id) = leader(&client, "t").await;
+    cluster.stop(3).await;
+    cluster.stop(2).await;
+    for path in [Path::new(SECOND_SEGMENT), &Path::new(LOG).join(MANIFEST_FILE)] {
+        cluster.disk(2).remove_file(path).expect("it exists");
+    }
+    cluster.boot(2).await;
+    sleep(Duration::from_secs(30)).await;
+    (cluster, id)
+}
+
+#[test]
+fn a_gap_is_damage_only_if_a_replica_has_a_live_record_in_it() {
+    for (keys, detections, served) in [(["a", "b", "c"], 1, 1), (["a", "b", "b"], 0, 2)] {
+        run(async {
+            let (mut cluster, id) = start_with_gap(keys).await;
+            cluster.boot(3).await;
+            sleep(Duration::from_secs(60)).await;
+            assert_eq!(cluster.node(2).log_work().integrity.detections, detections);
+            let key = (from_wire_uuid(id), PartitionIndex::new(0));
+            let read = |node, from| {
+                cluster.node(node).read_log(key, Offset::new(from), Offset::new(3), 1).expect("no damage")
+            };
+            assert_eq!(read(2, 1), read(3, served));
+            assert!(verify(&cluster).await.skipped.is_empty());
+        });
+    }
+}
+
+#[test]
+fn a_replica_that_stays_down_delays_a_compacted_log_for_a_limited_time() {
+    run(async {
+        let (cluster, id) = start_with_gap(["a", "b", "b"]).await;
+        let client = cluster.client(2).await;
+        assert!(fetch(&client, id, 1, 0).await.starts_with("KAFKA_STORAGE_ERROR"));
+        assert_eq!(fetch(&client, id, 1, 0).await, "@2 b hw=3");
+        assert!(verify(&cluster).await.skipped.iter().any(|it| it.broker == 2));
+        sleep(Duration::from_secs(300)).await;
+        let report = verify(&cluster).await;
+        assert!(report.damage.is_empty() && report.skipped.iter().all(|it| it.broker == 3), "{report:?}");
+    });
+}
