@@ -95,7 +95,8 @@ fn demote(view: &ControllerView<'_>, node: NodeId, is_hung: bool, records: &mut 
     }
 }
 
-/// Returns one of the ELR `members` that has all committed records even if a disk was rolled back.
+/// Returns one of the ELR `members` that has all committed records. Unconfirmed ones are compared, in case a disk was
+/// rolled back. The hung leader is not awaited for that, like a replica in a failed directory.
 fn complete_member(
     image: &Image,
     partition: &PartitionRegistration,
@@ -104,9 +105,9 @@ fn complete_member(
 ) -> Option<NodeId> {
     let confirmed = members.iter().copied().find(|node| !partition.unconfirmed().contains(node));
     confirmed.or_else(|| {
-        let ends = members.iter().map(|&node| (node, registered_end(image, partition, node)));
-        let logs: Vec<_> = ends.filter(|(_, end)| end.is_some()).collect();
-        most_advanced(&logs, None).filter(|_| logs.len() >= min_isr)
+        let logs: Vec<_> =
+            members.iter().map(|&node| (node, registered_end(image, partition, node))).collect();
+        most_advanced(&logs, None).filter(|_| logs.len() >= min_isr.min(partition.elr.len()))
     })
 }
 

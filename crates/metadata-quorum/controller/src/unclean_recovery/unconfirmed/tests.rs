@@ -226,7 +226,8 @@ fn log_end_in_an_epoch_that_was_never_issued_is_not_ranked() {
 }
 
 #[test]
-fn hung_leader_gives_way_to_an_unconfirmed_replica_only_after_a_comparison() {
-    assert_eq!(run(&mut healthy(1, 2), "f3 k2@10 u2 h1 h1", ""), "1");
+fn hung_leader_gives_way_to_the_most_advanced_unconfirmed_elr_member() {
+    assert_eq!(run(&mut healthy(1, 2), "f3 k2@10 u2 h1 h1", ""), "2");
+    assert_eq!(run(&mut healthy(1, 2), "k2@10 u2 k3@20 h1 h1", ""), "1");
     assert_eq!(run(&mut healthy(1, 2), "k2@10 u2 k3@20 u3 h1 h1", ""), "3");
 }
