@@ -173,7 +173,7 @@ impl GapPeer<'_> {
     /// Returns `None` if the replica must be queried again.
     async fn compare(&self, gap: &Range<Offset>, is_compacted: bool) -> Option<PeerFinding> {
         let (mut keys, mut next, mut finding) = (LiveKeys::new(gap.clone()), gap.start, PeerFinding::Agrees);
-        let mut peer_end = Offset::ZERO;
+        let (mut peer_end, mut is_confirmed) = (Offset::ZERO, true);
         while next < gap.end {
             let read = self.read(next..gap.end).await?;
             if !is_compacted && read.compacted_end <= gap.start.get() {
@@ -191,8 +191,9 @@ impl GapPeer<'_> {
                     break;
                 }
             } else if read.confirmed_end < read.batches_end {
-                // These records may have diverged, or the replica has just started.
-                return None;
+                // These records may have diverged. Only live ones are awaited, because the gap may block the fetch that
+                // would confirm them.
+                (finding, is_confirmed) = (PeerFinding::Abstains, false);
             }
             next = self.advance(&mut keys, read, next).await?;
         }
@@ -201,7 +202,7 @@ impl GapPeer<'_> {
             return Some(finding);
         }
         // Only the peer may still have the tombstone that deleted a key.
-        let end = self.committed_bound(peer_end)?;
+        let end = self.committed_bound(peer_end).filter(|_| is_confirmed)?;
         while next < end && keys.any_offset().is_some() {
             let read = self.read(next..end).await?;
             next = self.advance(&mut keys, read, next).await?;

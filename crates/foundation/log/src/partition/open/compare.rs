@@ -208,8 +208,12 @@ impl Log {
             }
             segment.damage = damage;
             let whole = listed.filter(|it| it.size == size).or(segment.summary);
-            segment.summary =
-                next.map_or(whole, |next| whole.filter(|it| it.end == next).map(|it| it.closed_at(next)));
+            // The manifest lists no empty segment, so its compacted range explains them.
+            let is_emptied =
+                size == 0 && segment.damage.is_empty() && next <= Some(self.manifest.contents.compacted_end);
+            segment.summary = next.map_or(whole, |next| {
+                whole.filter(|it| it.end == next || is_emptied).map(|it| it.closed_at(next))
+            });
             let contradicted = listed.filter(|it| it.is_closed && segment.summary.is_none());
             self.manifest.contradicted.extend(contradicted.map(|it| it.base..it.end));
             if !is_explained {

@@ -44,6 +44,20 @@ fn a_gap_is_not_crossed_until_it_is_explained_once() {
 }
 
 #[test]
+fn an_explained_empty_segment_is_not_held_after_a_restart() {
+    let disk = MemDisk::new();
+    let log = without_segment(&disk, 10);
+    disk.open(&path(10), OpenMode::ReadWrite).expect("no fault");
+    let mut log = restart(&log, checkpoint(&log));
+    log.hold_gaps();
+    assert!(read_at(&mut log, 10).is_err());
+    assert!(verify(&mut log).is_empty());
+    let mut log = restart(&log, checkpoint(&log));
+    log.hold_gaps();
+    assert!(read_at(&mut log, 10).is_ok());
+}
+
+#[test]
 fn the_repair_of_other_damage_waits_for_the_gap_of_its_segment() {
     let disk = MemDisk::new();
     let mut log = without_segment(&disk, 10);
