@@ -80,10 +80,10 @@ operations! {
         18 ReadLagHistory { group: String } -> Statistics, needs Describe(Resource::group(group));
         /// Returns the time since which each of a group's committed offsets is unchanged.
         19 ReadCommitPositions { group: String } -> Statistics, needs Describe(Resource::group(group));
-        /// Records a node's wall clock on the active controller. `is_confirmed` tells whether it agrees with the last
-        /// cluster time. `sent_at` is the sender's estimate of the receiver's monotonic clock, which reveals a delay.
+        /// Records a node's wall clock on the active controller. `kept_time` is the cluster's time, or -1 if the node
+        /// lacks it. `sent_at` is the sender's estimate of the receiver's monotonic clock, which reveals a delay.
         /// `uptime_ms` is the cluster's uptime, as far as the sender knows it.
-        20 ExchangeClocks { node_id: i32, time: i64, is_confirmed: bool, sent_at: i64, uptime_ms: i64 }
+        20 ExchangeClocks { node_id: i32, time: i64, kept_time: i64, sent_at: i64, uptime_ms: i64 }
             -> ClusterTime, needs Cluster(ClusterAction);
     }
 

@@ -82,7 +82,7 @@ impl NodeClock {
         ExchangeClocks {
             node_id: self.node.get(),
             time: reading.wall.get(),
-            is_confirmed: state.tracker.confirms(reading),
+            kept_time: state.tracker.kept_offset().map_or(-1, |it| time_at(it, reading.now).get()),
             sent_at: time_at(receiver_lead_ms, reading.now).get(),
             uptime_ms: state.tracker.uptime_ms(reading.now),
         }
@@ -103,7 +103,9 @@ impl NodeClock {
             state.tracker.observe_uptime(request.uptime_ms, now);
             if is_prompt && sender != self.node {
                 let offset = offset_of(Timestamp::new(request.time), now);
-                let sample = Sample { offset, is_confirmed: request.is_confirmed };
+                let kept =
+                    (request.kept_time >= 0).then(|| offset_of(Timestamp::new(request.kept_time), now));
+                let sample = Sample { offset, kept };
                 state.samples.record(sender, sample, now);
                 let median = peers.and_then(|peers| {
                     state.compare(peers, reading);
@@ -195,7 +197,7 @@ impl Clock for NodeClock {
 
 impl State {
     fn own_sample(&self, reading: Reading) -> Sample {
-        Sample { offset: reading.offset(), is_confirmed: self.tracker.confirms(reading) }
+        Sample { offset: reading.offset(), kept: self.tracker.kept_offset() }
     }
 
     fn compare(&mut self, peers: &BTreeSet<NodeId>, reading: Reading) {
@@ -266,8 +268,7 @@ mod tests {
         let clock = clock(1);
         for time in [i64::MIN, i64::MAX] {
             for sent_at in [0, time] {
-                let request =
-                    ExchangeClocks { node_id: 2, time, is_confirmed: true, sent_at, uptime_ms: time };
+                let request = ExchangeClocks { node_id: 2, time, kept_time: time, sent_at, uptime_ms: time };
                 clock.handle_request(&request, Some(&BTreeSet::new()));
             }
             clock.handle_response(&ClusterTime { received_at: time, times: vec![time, 0], uptime_ms: time });

@@ -59,6 +59,29 @@ fn offsets_expire_on_time_although_the_coordinators_clock_is_ahead() {
 }
 
 #[test]
+fn two_nodes_keep_the_clusters_time_in_a_rolling_restart_with_one_clock_ahead() {
+    for (correct, ahead) in [(1, 2), (2, 1)] {
+        run(async {
+            let mut cluster = Cluster::start_configured(1, 2, SETTINGS).await;
+            let client = cluster.client(ahead).await;
+            create_on(&client, "t", &[ahead], &[]).await;
+            sleep(SETTLE).await;
+            assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
+            cluster.set_clock_error(ahead, EIGHT_DAYS_MS);
+            for id in [correct, ahead] {
+                sleep(SETTLE).await;
+                cluster.stop(id).await;
+                cluster.boot(id).await;
+                cluster.ready(id).await;
+            }
+            sleep(10 * SETTLE).await;
+            assert_eq!(offset_at(&cluster.client(ahead).await, "t", -2).await, 0);
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
 fn a_clock_that_is_behind_does_not_delay_expiry_on_the_other_node() {
     run(async {
         let (mut cluster, group, coordinator) = cluster_with_offset(2).await;

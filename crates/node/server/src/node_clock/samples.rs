@@ -18,8 +18,8 @@ const SAMPLES_MAX: usize = 4_096;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
     pub(super) offset: i64,
-    /// Whether it agrees with the cluster's time that its node last received. A clock that has jumped does not.
-    pub(super) is_confirmed: bool,
+    /// The cluster's time that its node last received. A clock that has jumped differs from it.
+    pub(super) kept: Option<i64>,
 }
 
 /// The result of a comparison, as offsets.
@@ -36,6 +36,12 @@ pub(super) enum Median {
 /// The last sample of each other node, with the time of its arrival.
 #[derive(Default)]
 pub(super) struct ClockSamples(BTreeMap<NodeId, (Sample, Millis)>);
+
+impl Sample {
+    fn is_confirmed(self) -> bool {
+        self.kept.is_some_and(|kept| agree(kept, self.offset))
+    }
+}
 
 impl Median {
     /// Returns the offsets of a response: two candidates, or one without a majority.
@@ -91,7 +97,7 @@ impl ClockSamples {
         Some(match (reached, kept_time(&samples)) {
             (Some(offset), _) if agree(offset, samples[majority - 1].offset) => Median::Cluster(offset),
             // Otherwise a clock that drifts would confirm itself, and take the time with it.
-            (_, Some(kept)) if receiver.is_confirmed => Median::Minority(kept),
+            (_, Some(kept)) if receiver.is_confirmed() => Median::Minority(kept),
             (_, Some(kept)) => Median::Cluster(kept),
             (Some(earlier), None) if !agree(earlier, middle) => Median::Tie { earlier, later: middle },
             (_, None) => {
@@ -105,10 +111,15 @@ impl ClockSamples {
     }
 }
 
-/// Returns the earliest of the confirmed clocks, if they agree.
+/// Returns the earliest of the confirmed clocks, if they agree. If there is none, a node whose clock has jumped confirms
+/// the clock of a node that has restarted.
 fn kept_time(sorted: &[Sample]) -> Option<i64> {
-    let mut confirmed = sorted.iter().filter(|it| it.is_confirmed).map(|it| it.offset);
-    let earliest = confirmed.next()?;
+    let mut confirmed = sorted.iter().filter(|it| it.is_confirmed()).map(|it| it.offset);
+    let Some(earliest) = confirmed.next() else {
+        let kept = || sorted.iter().filter_map(|it| it.kept);
+        let (first, last) = kept().min().zip(kept().max())?;
+        return sorted.iter().map(|it| it.offset).find(|it| agree(first, *it) && agree(last, *it));
+    };
     confirmed.all(|it| agree(earliest, it)).then_some(earliest)
 }
 
@@ -116,12 +127,13 @@ fn kept_time(sorted: &[Sample]) -> Option<i64> {
 mod tests {
     use super::*;
 
-    /// Each clock is an offset in seconds, with `!` if it is confirmed, or `?` if it is missing. The first is the
-    /// controller's, which also receives the result.
+    /// Each clock is an offset in seconds, with `!` if it is confirmed, `*` if it has jumped from 0, or `?` if it is missing.
+    /// The first is the controller's, which also receives the result.
     fn median(clocks: &str, age_ms: u64) -> Option<Median> {
         let mut clocks = clocks.split(' ').map(|it| {
-            let seconds = it.trim_end_matches('!').parse::<i64>().ok()?;
-            Some(Sample { offset: seconds * 1_000, is_confirmed: it.ends_with('!') })
+            let offset = it.trim_end_matches(['!', '*']).parse::<i64>().ok()? * 1_000;
+            let kept = it.ends_with('!').then_some(offset).or(it.ends_with('*').then_some(0));
+            Some(Sample { offset, kept })
         });
         let own = clocks.next().flatten().expect("a clock");
         let (mut samples, mut peers) = (ClockSamples::default(), BTreeSet::new());
@@ -153,6 +165,12 @@ mod tests {
     fn without_a_majority_a_clock_that_has_not_jumped_wins() {
         check(&["99 0!", "-99 0!", "99 99 0! ?", "99 99 0! 1", "-99 -99 0! ? ? ?"], Median::Cluster(0));
         check(&["0! 99", "0! -99", "0! 99 99 ? ? ?"], Median::Minority(0));
+    }
+
+    #[test]
+    fn a_node_whose_clock_has_jumped_confirms_one_that_has_restarted() {
+        check(&["0 99*", "99* 0", "0 -99*", "0 99* ?"], Median::Cluster(0));
+        check(&["50 99*"], Median::Tie { earlier: 50_000, later: 99_000 });
     }
 
     #[test]

@@ -124,9 +124,9 @@ impl TimeTracker {
         self.stamp_offset.get_or_insert(self.reference.later.max(self.last_tick.offset()));
     }
 
-    /// Whether the wall clock agrees with a time that came from the cluster.
-    pub(super) fn confirms(&self, reading: Reading) -> bool {
-        self.reference.trust == Trust::Cluster && agree(self.reference.offset, reading.offset())
+    /// Returns the offset of the reference, if that came from the cluster.
+    pub(super) fn kept_offset(&self) -> Option<i64> {
+        (self.reference.trust == Trust::Cluster).then_some(self.reference.offset)
     }
 
     /// Returns the difference of the wall clock from the reference, or from the other side of a dispute.
