@@ -168,6 +168,15 @@ impl Trash {
         }
     }
 
+    /// Turns the entry of a whole log into a stray log, which is reported and does not expire.
+    pub fn hold_as_stray(&self, entry: &Entry, detail: &str) {
+        if let Some(entry) = self.lock().get_mut(&entry.key()) {
+            (entry.reason, entry.is_held) = (Reason::new(TrashCause::Stray, detail), true);
+            // After an error, the next startup finds it again.
+            _ = entry.write(self.disk(), &entry.path);
+        }
+    }
+
     /// Erases the entries for which there is a `permit`, and returns them.
     pub fn erase(&self, permit: impl Fn(&Entry) -> Option<Permit>) -> Vec<Entry> {
         let taken: Vec<Entry> =

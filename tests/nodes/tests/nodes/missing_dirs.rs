@@ -85,6 +85,32 @@ fn the_only_replica_stays_offline_until_its_directory_returns() {
     }
 }
 
+#[test]
+fn a_deleted_log_does_not_expire_if_its_topic_was_restored_without_its_directory() {
+    for has_new_record in [false, true] {
+        run(async {
+            let mut cluster = start(&[2]).await;
+            let client = cluster.client(1).await;
+            delete(&client, "t").await;
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            restart(&mut cluster, 2, REMOVED).await;
+            cluster.stop(2).await;
+            crate::restored_offsets::restore(&client, "t", "").await;
+            boot(&mut cluster, 2, REMOVED).await;
+            wait_for_isr(&client, "t", "2 [2]").await;
+            if has_new_record {
+                assert_eq!(produce(&cluster.client(2).await, "t", -1, batch(&["b"], None)).await, Ok(0));
+            }
+            for _ in 0..2 {
+                restart(&mut cluster, 2, BOTH).await;
+                assert_eq!(trash::describe(&client).await, ["2 stray 0..1"]);
+                assert_eq!(trash::entries(&client).await[0].expires_at, -1);
+            }
+            cluster.stop_all().await;
+        });
+    }
+}
+
 /// Gives the log in `/b` the ID of a topic that is not in the metadata. A recently deleted topic's log is removed earlier.
 fn set_unknown_topic_id(cluster: &Cluster) {
     let earlier = b"version: 0\ntopic_id: EjRWeBI0VngSNFZ4EjRWeA";

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use log::trash::Entry;
+use log::trash::{Entry, Trash};
 use metadata::Image;
-use model::{LeaderEpoch, MetadataStatus, Timestamp, TopicId, TrashCause};
+use model::{LeaderEpoch, MetadataStatus, Offset, Timestamp, TopicId, TrashCause};
 
+use crate::partitions::partition::PartitionKey;
 use crate::partitions::plane::PlaneState;
 use crate::trash::claims::RestoreClaims;
 
@@ -28,6 +29,28 @@ impl PlaneState {
         remove_pending(self, &published.image, entries);
         entries.retain(|it| later_deletion(&published.image, it).is_none());
     }
+
+    /// Holds the logs of deleted topics whose restored partition has started empty, as when their log directory was missing.
+    /// Blocks on the file system.
+    pub fn hold_overlooked(&self, image: &Image, trash: &Trash) {
+        let is_deleted_log = |it: &Entry| it.reason.cause == TrashCause::TopicDeleted && it.start < it.end;
+        if !trash.has(is_deleted_log) {
+            return;
+        }
+        let restored_as = BTreeMap::from_iter(image.topics().filter_map(|topic| {
+            Some((topic.origin.as_ref().filter(|it| it.is_deleted_topic)?.topic_id, topic.id))
+        }));
+        let target = |entry: &Entry| {
+            let source = entry.topic_id?;
+            let target = restored_as.get(&source).copied().unwrap_or_else(|| image.last_successor(source));
+            (target != source).then_some((target, entry.partition.partition))
+        };
+        for entry in trash.entries(|it| is_deleted_log(it) && target(it).is_some()) {
+            if target(&entry).is_some_and(|key| has_started_empty(self, image, key)) {
+                trash.hold_as_stray(&entry, "its topic was restored without it");
+            }
+        }
+    }
 }
 
 /// Returns the time of the last deletion, if `entry` is the log of a topic that was restored and deleted again, and can still
@@ -36,6 +59,19 @@ pub fn later_deletion(image: &Image, entry: &Entry) -> Option<Timestamp> {
     let source = entry.topic_id.filter(|_| entry.reason.cause == TrashCause::TopicDeleted)?;
     let last = image.deleted_topic(image.last_successor(source))?;
     (last.topic_id != source && last.is_restorable()).then(|| Timestamp::new(last.time))
+}
+
+/// Whether this broker's replica of a restored partition is in the ISR, and has no record from before the restore.
+fn has_started_empty(plane: &PlaneState, image: &Image, key: PartitionKey) -> bool {
+    let registration = image.partition(key.0, key.1).filter(|it| it.isr.contains(&plane.options.node));
+    let Some((restore, partition)) = registration.and_then(|it| it.restore()).zip(plane.partition(key))
+    else {
+        return false;
+    };
+    let first_epoch = LeaderEpoch::new(restore.first_leader_epoch);
+    partition.peek().log.as_ref().filter(|log| log.start_offset() == Offset::ZERO).is_some_and(|log| {
+        log.end_offset() == Offset::ZERO || log.epoch_at(Offset::ZERO) >= Some(first_epoch)
+    })
 }
 
 fn remove_pending(plane: &PlaneState, image: &Image, entries: &mut Vec<Entry>) {
