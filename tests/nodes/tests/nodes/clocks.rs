@@ -166,7 +166,8 @@ fn a_future_timestamp_that_stops_retention_is_reported_as_a_wait() {
 fn old_records_that_arrive_before_the_clusters_time_is_known_go_to_the_trash() {
     run(async {
         let mut cluster = Cluster::start_configured(1, 2, "log.retention.check.interval.ms=1000\n").await;
-        sleep(Duration::from_secs(60)).await;
+        // Until the nodes have saved a time at which the record has expired.
+        sleep(Duration::from_secs(360)).await;
         // The clocks disagree, and the record has expired even without their jumps.
         for (id, error) in [(2, 2 * EIGHT_DAYS_MS), (1, EIGHT_DAYS_MS)] {
             cluster.stop(id).await;
