@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use disk::{Corruption, Disk, MemDisk};
-use private_rpc::diagnosis::fault_kind;
-use private_rpc::operations::DescribeNode;
+use private_rpc::diagnosis::{TrashQuery, fault_kind};
+use private_rpc::operations::{DescribeNode, RestoreTopic};
 
 use crate::restored_offsets::delete;
 use crate::support::records::{
@@ -87,24 +87,31 @@ fn the_only_replica_stays_offline_until_its_directory_returns() {
 
 #[test]
 fn a_deleted_log_does_not_expire_if_its_topic_was_restored_without_its_directory() {
-    for has_new_record in [false, true] {
+    for (allows_missing, replica) in [(false, 2), (false, 3), (true, 2), (true, 3)] {
         run(async {
             let mut cluster = start(&[2]).await;
             let client = cluster.client(1).await;
             delete(&client, "t").await;
             tokio::time::sleep(Duration::from_secs(2)).await;
             restart(&mut cluster, 2, REMOVED).await;
-            cluster.stop(2).await;
-            crate::restored_offsets::restore(&client, "t", "").await;
-            boot(&mut cluster, 2, REMOVED).await;
-            wait_for_isr(&client, "t", "2 [2]").await;
-            if has_new_record {
-                assert_eq!(produce(&cluster.client(2).await, "t", -1, batch(&["b"], None)).await, Ok(0));
+            let query = TrashQuery { topic: "t".to_owned(), allows_missing, ..TrashQuery::default() };
+            if !allows_missing {
+                cluster.stop(2).await;
             }
+            client.invoke(RestoreTopic { query }).await.expect("the topic is restored");
+            if !allows_missing {
+                boot(&mut cluster, 2, REMOVED).await;
+            }
+            wait_for_isr(&client, "t", "2 [2]").await;
+            assert_eq!(produce(&cluster.client(2).await, "t", -1, batch(&["b"], None)).await, Ok(0));
+            reassign(&client, "t", &[replica]).await;
+            wait_for_isr(&client, "t", &format!("{replica} [{replica}]")).await;
             for _ in 0..2 {
                 restart(&mut cluster, 2, BOTH).await;
-                assert_eq!(trash::describe(&client).await, ["2 stray 0..1"]);
-                assert_eq!(trash::entries(&client).await[0].expires_at, -1);
+                let entries = trash::entries(&client).await;
+                let held = entries.iter().filter(|it| it.expires_at == -1);
+                let held = Vec::from_iter(held.map(|it| (it.broker_id, it.cause.as_str(), it.end_offset)));
+                assert_eq!(held, [(2, "stray", 1)]);
             }
             cluster.stop_all().await;
         });

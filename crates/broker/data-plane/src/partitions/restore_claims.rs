@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use log::trash::{Entry, Trash};
 use metadata::Image;
-use model::{LeaderEpoch, MetadataStatus, Offset, Timestamp, TopicId, TrashCause};
+use model::{LeaderEpoch, MetadataStatus, NodeId, Timestamp, TopicId, TrashCause};
 
-use crate::partitions::partition::PartitionKey;
 use crate::partitions::plane::PlaneState;
 use crate::trash::claims::RestoreClaims;
 
@@ -22,33 +21,27 @@ impl RestoreClaims for PlaneState {
 }
 
 impl PlaneState {
-    /// Removes the entries that neither expire nor are purged: the claimed ones, and those of a [`later_deletion`].
+    /// Removes the entries that neither expire nor are purged: the claimed ones, those of a [`later_deletion`], and those
+    /// that are about to be held.
     pub fn remove_needed(&self, entries: &mut Vec<Entry>) {
-        // Both checks use one image, because each deletion or restore moves an entry from one to the other.
+        // All checks use one image, because each deletion or restore moves an entry from one to another.
         let published = self.options.published.get();
         remove_pending(self, &published.image, entries);
-        entries.retain(|it| later_deletion(&published.image, it).is_none());
+        let may_be_overlooked = may_be_overlooked(&published.image, self.options.node);
+        entries.retain(|it| later_deletion(&published.image, it).is_none() && !may_be_overlooked(it));
     }
 
-    /// Holds the logs of deleted topics whose restored partition has started empty, as when their log directory was missing.
-    /// Blocks on the file system.
-    pub fn hold_overlooked(&self, image: &Image, trash: &Trash) {
-        let is_deleted_log = |it: &Entry| it.reason.cause == TrashCause::TopicDeleted && it.start < it.end;
-        if !trash.has(is_deleted_log) {
+    /// Holds the logs that the restore of their topic may lack, as when their log directory was missing. Blocks on the
+    /// file system.
+    pub fn hold_overlooked(&self, trash: &Trash) {
+        if !trash.has(|it| it.reason.cause == TrashCause::TopicDeleted) {
             return;
         }
-        let restored_as = BTreeMap::from_iter(image.topics().filter_map(|topic| {
-            Some((topic.origin.as_ref().filter(|it| it.is_deleted_topic)?.topic_id, topic.id))
-        }));
-        let target = |entry: &Entry| {
-            let source = entry.topic_id?;
-            let target = restored_as.get(&source).copied().unwrap_or_else(|| image.last_successor(source));
-            (target != source).then_some((target, entry.partition.partition))
-        };
-        for entry in trash.entries(|it| is_deleted_log(it) && target(it).is_some()) {
-            if target(&entry).is_some_and(|key| has_started_empty(self, image, key)) {
-                trash.hold_as_stray(&entry, "its topic was restored without it");
-            }
+        let published = self.options.published.get();
+        let mut entries = trash.entries(may_be_overlooked(&published.image, self.options.node));
+        remove_pending(self, &published.image, &mut entries);
+        for entry in entries {
+            trash.hold_as_stray(&entry, "its topic was restored without it");
         }
     }
 }
@@ -61,17 +54,24 @@ pub fn later_deletion(image: &Image, entry: &Entry) -> Option<Timestamp> {
     (last.topic_id != source && last.is_restorable()).then(|| Timestamp::new(last.time))
 }
 
-/// Whether this broker's replica of a restored partition is in the ISR, and has no record from before the restore.
-fn has_started_empty(plane: &PlaneState, image: &Image, key: PartitionKey) -> bool {
-    let registration = image.partition(key.0, key.1).filter(|it| it.isr.contains(&plane.options.node));
-    let Some((restore, partition)) = registration.and_then(|it| it.restore()).zip(plane.partition(key))
-    else {
-        return false;
-    };
-    let first_epoch = LeaderEpoch::new(restore.first_leader_epoch);
-    partition.peek().log.as_ref().filter(|log| log.start_offset() == Offset::ZERO).is_some_and(|log| {
-        log.end_offset() == Offset::ZERO || log.epoch_at(Offset::ZERO) >= Some(first_epoch)
-    })
+/// Returns a test for the logs of restored topics whose records the metadata does not show to be restored from another copy.
+fn may_be_overlooked(image: &Image, node: NodeId) -> impl Fn(&Entry) -> bool {
+    let restored_as = BTreeMap::from_iter(image.topics().filter_map(|topic| {
+        Some((topic.origin.as_ref().filter(|it| it.is_deleted_topic)?.topic_id, topic.id))
+    }));
+    move |entry| {
+        let is_deleted_log = entry.reason.cause == TrashCause::TopicDeleted && entry.start < entry.end;
+        let Some(source) = entry.topic_id.filter(|_| is_deleted_log) else { return false };
+        let Some(target) = restored_as.get(&source) else {
+            // The metadata describes only the last of several restores.
+            let last = image.last_successor(source);
+            return last != source && image.topic_by_id(last).is_some();
+        };
+        let restore = image.partition(*target, entry.partition.partition).and_then(|it| it.restore());
+        restore.is_none_or(|it| {
+            it.end_offset < entry.end.get() || (it.broker_id == node.get() && it.entry_id == entry.id)
+        })
+    }
 }
 
 fn remove_pending(plane: &PlaneState, image: &Image, entries: &mut Vec<Entry>) {
