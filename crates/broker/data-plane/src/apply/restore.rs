@@ -144,6 +144,7 @@ pub(super) fn persist_remote_folder(
 pub(super) fn persist_restored(plane: &PlaneState, partitions: &[Arc<Partition>]) {
     let mut by_dir: BTreeMap<usize, CheckpointOffsets> = BTreeMap::new();
     for partition in partitions {
+        plane.health.applier.set();
         let mut state = partition.peek();
         if let Some(log) = state.log.as_mut().filter(|log| log.starts_within_segment())
             && let Err(error) = log.persist_start_offset()
@@ -282,6 +283,7 @@ fn complete(
     partition: &Partition,
     applied: AppliedRestore,
 ) -> io::Result<()> {
+    plane.health.applier.set();
     let state = partition.peek();
     let Some(log) = &state.log else { return Ok(()) };
     log.mark_restored(applied.epoch).map_err(io::Error::other)?;

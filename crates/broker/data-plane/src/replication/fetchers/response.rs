@@ -22,6 +22,9 @@ use crate::partitions::traffic::TrafficCounter;
 use crate::replication::fetchers::request::FetchPosition;
 use crate::replication::fetchers::throttle;
 
+/// The log start offsets that one response may advance on a connection thread.
+const INLINE_STARTS_MAX: usize = 16;
+
 /// The follow-up work after a response.
 #[derive(Default)]
 pub(super) struct ProcessedResponse {
@@ -73,6 +76,22 @@ pub(super) fn needs_truncation(
             diverging(data).is_some() || removal_facts::tombstone_end(data).is_some_and(is_later)
         })
     })
+}
+
+/// Whether the response advances so many log start offsets that their trash entries would block a connection thread.
+pub(super) fn advances_many_starts(
+    response: &FetchResponse,
+    positions: &BTreeMap<PartitionKey, FetchPosition>,
+) -> bool {
+    let advanced = response.responses.iter().flat_map(|topic| {
+        let id = from_wire_uuid(topic.topic_id);
+        topic.partitions.iter().filter(|data| data.log_start_offset > 0).filter(move |data| {
+            let position = positions.get(&(id, PartitionIndex::new(data.partition_index)));
+            let start = position.and_then(|it| it.partition.peek().log.as_ref().map(Log::start_offset));
+            start.is_some_and(|it| it.get() < data.log_start_offset)
+        })
+    });
+    positions.len() > INLINE_STARTS_MAX && advanced.count() > INLINE_STARTS_MAX
 }
 
 /// Returns the key after the last partition with records. The next full fetch starts there.
@@ -439,7 +458,7 @@ mod tests {
     use wire::messages::fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData};
     use wire::messages::{FetchResponse, to_wire_uuid};
 
-    use super::{CLEANER_OFFSET, FetchPosition, checkpoint, process_all};
+    use super::{CLEANER_OFFSET, FetchPosition, advances_many_starts, checkpoint, process_all};
     use crate::partitions::removal_facts::TOMBSTONE_END;
     use crate::tests::compacted::{append_tombstones, compaction_configs};
     use crate::tests::{Harness, TOPIC, batch, change_leader, disk, partition, run, topic};
@@ -459,6 +478,32 @@ mod tests {
         process_all(plane, LEADER, &BTreeMap::from([(key, position)]), response);
         let high_watermark = partition.peek().replica.high_watermark();
         (high_watermark.get(), end().get())
+    }
+
+    #[test]
+    fn a_deletion_in_many_partitions_is_not_applied_on_a_connection_thread() {
+        run(async {
+            let mut harness = Harness::open(&disk(), true).await;
+            let partitions = (0..20).map(|index| partition(TOPIC, index, &[1, 2], 2));
+            harness.apply_records([topic(TOPIC, "t")].into_iter().chain(partitions).collect()).await;
+            let positions =
+                BTreeMap::from_iter(harness.data.plane.partitions().into_iter().map(|partition| {
+                    (
+                        partition.key,
+                        FetchPosition { partition, epoch: LeaderEpoch::new(0), offset: Offset::ZERO },
+                    )
+                }));
+            for (advanced, expected) in [(0, false), (16, false), (17, true)] {
+                let data = (0..20).map(|index| {
+                    let start = i64::from(index < advanced);
+                    PartitionData::default().with_partition_index(index).with_log_start_offset(start)
+                });
+                let topic = FetchableTopicResponse::default().with_topic_id(to_wire_uuid(TOPIC));
+                let response =
+                    FetchResponse::default().with_responses(vec![topic.with_partitions(data.collect())]);
+                assert_eq!(advances_many_starts(&response, &positions), expected);
+            }
+        });
     }
 
     #[test]

@@ -234,7 +234,8 @@ impl FetcherTask {
         let bytes = response::record_bytes(&response);
         self.first = response::last_with_records(&response).or(self.first);
         let truncates = response::needs_truncation(&response, &positions);
-        let may_block = bytes > INLINE_BYTES_MAX || truncates;
+        let may_block =
+            bytes > INLINE_BYTES_MAX || truncates || response::advances_many_starts(&response, &positions);
         let (plane, leader) = (self.plane.clone(), self.fetcher.id.leader);
         let work = move || response::process_all(&plane, leader, &positions, response);
         let processed = if may_block { self.plane.options.blocking.run(work).await } else { work() };
