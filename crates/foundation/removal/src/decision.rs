@@ -259,8 +259,8 @@ fn by_follower(records: Records, rules: &FollowerRules<'_>, evidence: &Evidence)
             MetadataStatus::Current | MetadataStatus::Unconfirmed => return ERASE,
         },
         Decision::Wait(WaitReason::Retained) => match &retention.change {
-            Some((_, reason)) => reason.clone(),
-            None => Reason::new(TrashCause::FollowedLeader, ""),
+            Some((_, reason)) if !is_requested => reason.clone(),
+            _ => Reason::new(TrashCause::FollowedLeader, ""),
         },
         Decision::Wait(wait) => unconfirmed(wait),
     };
