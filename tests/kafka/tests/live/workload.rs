@@ -200,7 +200,21 @@ fn client(settings: &ClientSettings) -> ClientConfig {
     config
 }
 
+/// Waits until each broker knows the others. If a Metadata response lacks a broker, librdkafka fails its requests to it.
+fn await_brokers(settings: &ClientSettings) -> Result<()> {
+    for address in client(settings).get("bootstrap.servers").context("no brokers")?.split(',') {
+        eventually(Wait::secs(60), || {
+            let admin: AdminClient<DefaultClientContext> =
+                client(settings).set("bootstrap.servers", address).create()?;
+            let known = admin.inner().fetch_metadata(None, TIMEOUT / 10)?.brokers().len();
+            require(known >= 3, format!("{address} knows all brokers"))
+        })?;
+    }
+    Ok(())
+}
+
 fn create_topics(settings: &ClientSettings) -> Result<()> {
+    await_brokers(settings)?;
     let admin: AdminClient<DefaultClientContext> = client(settings).create()?;
     let topic =
         |name| NewTopic::new(name, PARTITIONS, TopicReplication::Fixed(3)).set("min.insync.replicas", "2");
