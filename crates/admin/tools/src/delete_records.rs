@@ -182,7 +182,13 @@ fn report(deletions: &Deletions, estimate: Option<&Estimate>, arguments: &Argume
     arguments.change.note_dry_run();
     let failed = || deletions.iter().filter_map(|(name, it)| Some((name, it.error?)));
     let Some((_, code)) = failed().next() else { return Ok(()) };
-    let message = (code == ErrorCode::RequestTimedOut).then_some("a replica has not confirmed the deletion");
+    let message = match code {
+        ErrorCode::RequestTimedOut => {
+            Some("a replica has not confirmed the deletion, which may still take effect")
+        }
+        _ if code.is_retriable() => Some("no leader has confirmed the deletion, which may still take effect"),
+        _ => None,
+    };
     let action = format!("{ACTION} of {}", summary(failed().map(|(name, _)| name)));
     Err(Resource::Cluster.error(&action, code, message).into())
 }
