@@ -54,8 +54,8 @@ pub struct MetadataApplier {
     moving: BTreeMap<TopicPartition, usize>,
     /// The logs that had records and were missing at startup, until the first step.
     vanished: BTreeSet<TopicPartition>,
-    /// The number of partitions in each log directory.
-    dir_counts: Vec<usize>,
+    /// The number of partitions in each log directory. It is negative if a moved replica is removed before its move is counted.
+    dir_counts: Vec<isize>,
     /// The metadata of the last step.
     versioned: Arc<VersionedImage>,
     backlog: LogDirBacklog<RemovedLog>,

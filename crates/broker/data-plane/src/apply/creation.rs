@@ -82,7 +82,7 @@ impl MetadataApplier {
                         .health
                         .is_degraded(|it| it.dirs.contains(&dir) && it.dirs.len() < dirs.all.len()),
                 shortage: dirs.space.level(dir) as u8,
-                replicas: self.dir_counts[dir],
+                replicas: usize::try_from(self.dir_counts[dir]).unwrap_or(0),
             })
         };
         let all = dirs.all.iter().enumerate().map(|(dir, (_, id))| (*id, load(dir))).collect();
