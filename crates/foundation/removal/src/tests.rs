@@ -204,6 +204,16 @@ fn a_follower_erases_only_what_its_own_evaluation_explains() {
 }
 
 #[test]
+fn a_follower_does_not_blame_a_retention_change_for_a_requested_deletion() {
+    let change = Some((retention(None, None).limits, Reason::new(TrashCause::RetentionChanged, "")));
+    let retention = Retention { change, ..retention(Some(HOUR), None) };
+    for (is_requested, expected) in [(true, "followed-leader"), (false, "retention-changed")] {
+        let rules = FollowerRules { retention: retention.clone(), is_requested, ..FollowerRules::default() };
+        check(Proposal::FollowedStart { records: aged(0), rules: &rules }, expected);
+    }
+}
+
+#[test]
 fn only_an_uncommitted_tail_after_the_last_restarted_leader_is_erased() {
     let (start, epoch) = (Offset::new(5), LeaderEpoch::new(3));
     let tail = Truncation {
