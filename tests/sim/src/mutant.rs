@@ -179,6 +179,8 @@ mutants! {
     ChangedRetentionIsRoutine,
     /// A deleted topic is restored from its least advanced copy.
     RestorePicksWorstCopy,
+    /// A restore chooses its copy without reading the batches.
+    RestoreSkipsVerification,
     /// A follower without the trash entry stays in the ISR after a restore in place.
     UnrestoredFollowerInSync,
     /// A restore commits the transactions that were open when the topic was deleted.

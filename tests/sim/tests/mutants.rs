@@ -87,6 +87,7 @@ fn bugs_of_the_trash_are_caught() {
         Mutant::DeletedTopicBypassesTrash,
         Mutant::ChangedRetentionIsRoutine,
         Mutant::RestorePicksWorstCopy,
+        Mutant::RestoreSkipsVerification,
         Mutant::UnrestoredFollowerInSync,
         Mutant::RestoreCommitsTransactions,
         Mutant::RestoreAbortsCommitted,

@@ -17,6 +17,10 @@ pub struct NewTopicRestore<'a> {
     pub leader_epoch: Option<LeaderEpoch>,
     /// Whether the partition may start empty if this broker has no entry.
     pub needs_entry: bool,
+    /// Whether another replica leads, or may return with an intact copy. A damaged entry is then not used.
+    pub has_other_source: bool,
+    /// The offset that an entry must reach back to.
+    required_start: Option<Offset>,
     topic: TopicId,
     restore: &'a PartitionRestore,
 }
@@ -72,11 +76,23 @@ impl<'a> NewTopicRestore<'a> {
         let restore =
             partition.restore().filter(|it| it.broker_id >= 0 && remote_end(view, key).is_none())?;
         let is_leader = restore.broker_id == view.node.get();
+        let node = view.node.get();
+        let was_complete = restore.awaited.contains(&node)
+            || view
+                .image
+                .deleted_partition(origin.topic_id, key.1)
+                .is_some_and(|it| it.complete.contains(&node));
+        // A restore that awaits brokers does not know its start.
+        let start = Offset::from_wire(restore.start_offset).or((!was_complete).then_some(Offset::ZERO));
         Some(Self {
             origin,
+            has_other_source: match partition.leader {
+                Some(leader) => leader != view.node,
+                None => !is_leader || restore.awaited.len() > 1,
+            },
+            required_start: start.filter(|_| !is_leader),
             leader_epoch: is_leader.then(|| LeaderEpoch::new(restore.leader_epoch)),
-            needs_entry: (is_leader && partition.isr.contains(&view.node))
-                || restore.awaited.contains(&view.node.get()),
+            needs_entry: (is_leader && partition.isr.contains(&view.node)) || restore.awaited.contains(&node),
             topic: key.0,
             restore,
         })
@@ -103,12 +119,11 @@ impl<'a> NewTopicRestore<'a> {
     }
 
     fn is_usable(&self, entry: &EntryCandidate<'_>) -> bool {
-        let is_leader = self.leader_epoch.is_some();
         if !self.origin.is_deleted_topic {
-            return is_leader && entry.id == self.restore.entry_id;
+            return self.leader_epoch.is_some() && entry.id == self.restore.entry_id;
         }
         // A copy that starts later, as after a missed restore in place, would delete records once it leads.
-        let lacks_start = !is_leader && (0..entry.start.get()).contains(&self.restore.start_offset);
+        let lacks_start = self.required_start.is_some_and(|it| it < entry.start);
         entry.cause == TrashCause::TopicDeleted && !lacks_start
     }
 }

@@ -35,6 +35,7 @@ mod throttle;
 mod trash;
 mod trash_copy;
 mod trash_listing;
+mod trash_verification;
 
 use std::path::Path;
 use std::sync::{Arc, Weak};

@@ -6,14 +6,14 @@ mod history;
 mod postdated;
 pub mod reported;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use locks::Mutex;
-use log::trash::{Entry, LogTrash, Trash, TrashContext};
-use model::{DirectoryId, Timestamp, TopicId, TopicPartition};
+use log::trash::{Entry, LogTrash, Trash, TrashContext, Verification};
+use model::{DirectoryId, Millis, Timestamp, TopicId, TopicPartition};
 
 use crate::options::DataPlaneOptions;
 use crate::settings::TopicSettings;
@@ -27,6 +27,9 @@ pub struct BrokerTrash {
     pub dirs: Vec<Arc<Trash>>,
     /// The recent retention and compaction settings of the topics.
     pub history: SettingsHistory,
+    /// The verifications that a repeated request continues, with their expiry. The key is the entry's ID, and whether all
+    /// of it is read.
+    pub verifications: Mutex<BTreeMap<(String, bool), (Millis, Verification)>>,
     /// The earliest end of the suspension of expiry, if it is suspended. That is assumed until the first check.
     held_until: Mutex<Option<Timestamp>>,
     clock: Arc<dyn net::Clock>,
@@ -52,6 +55,7 @@ impl BrokerTrash {
             context,
             dirs,
             history,
+            verifications: Mutex::default(),
             held_until: Mutex::new(Some(Timestamp::new(0))),
             clock,
             evictions: Mutex::default(),

@@ -7,12 +7,12 @@ use log::trash::{Entry, Trash};
 use model::{LeaderEpoch, Offset, Timestamp};
 use private_rpc::diagnosis::{TrashEntry, TrashQuery};
 
-use crate::DataPlane;
 use crate::maintenance::remote::trash_listing as remote;
 use crate::partitions::plane::PlaneState;
 use crate::partitions::restore_claims::later_deletion;
 use crate::trash::SettingsHistory;
 use crate::trash::reported::is_reported;
+use crate::{DataPlane, trash_verification};
 
 /// The interval at which a listing checks whether the logs of deleted topics have reached the trash.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -30,8 +30,13 @@ impl DataPlane {
             let selects = |it: &Entry| {
                 query.selects_topic(it.partition.topic.as_str(), it.topic_id.unwrap_or_default())
             };
+            let unverified = trash_verification::run(&plane, &query);
             let mut entries = list(&plane, selects);
             entries.retain(|entry| query.selects(entry));
+            for entry in &mut entries {
+                entry.unverified_bytes =
+                    unverified.get(&entry.id).map_or(0, |it| i64::try_from(*it).unwrap_or(i64::MAX));
+            }
             entries.extend(remote);
             entries
         };

@@ -7,6 +7,7 @@ mod records;
 mod tests;
 mod tiered;
 mod topic;
+mod verification;
 
 use metadata::Image;
 use model::ErrorCode;
@@ -14,6 +15,7 @@ use private_rpc::diagnosis::{RestoredPartition, TrashEntry};
 
 pub use records::{plan_copy, plan_records};
 pub use topic::plan_topic;
+pub use verification::verification_query;
 
 /// The number of items that a message names.
 const NAMED_MAX: usize = 10;

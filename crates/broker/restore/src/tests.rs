@@ -142,6 +142,13 @@ fn records_return_in_place_as_far_as_most_of_the_isr_has_them() {
         "t [2, 1] 4..9",
     );
     check("3 reassigned 0 9 0", query(), "t-restored [3] 0..9");
+    check("3 reassigned 0 9 0 short", query(), "t-restored [3] 0..9!");
+    check("3 reassigned 0 9 0 short;2 reassigned 0 8 0", query(), "t-restored [2] 0..8!");
+    check(
+        "1 followed-leader 0 9 0 contiguous;2 records-deleted 0 9 0 contiguous short",
+        query(),
+        "t [1, 2] 0..9!",
+    );
     check(all, TrashQuery { since: 2, ..query() }, "t [2, 1] 4..9");
     check(all, TrashQuery { target: "u".to_owned(), entry_id: "e2".to_owned(), ..query() }, "u [2] 0..9");
     check("1 followed-leader 0 9 0 contiguous;2 records-deleted 4 9 0 contiguous", query(), "t [2, 1] 4..9!");

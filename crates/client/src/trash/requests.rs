@@ -9,12 +9,14 @@ use private_rpc::diagnosis::{RestorePlan, TrashListing, TrashQuery};
 use private_rpc::operations::{
     ListTrash, OperationError, PrivateOperation, PurgeTrash, RestoreRecords, RestoreTopic,
 };
+use tokio::time::Instant;
 
 use crate::cluster_client::ClusterClient;
 use crate::error::{Resource, Result};
+use crate::retry::RETRY_BACKOFF;
 
-/// Above the 60 s that a broker may need for the other brokers and the controller.
-const TIMEOUT: Duration = Duration::from_secs(70);
+/// Above the 80 s that a broker may need for the other brokers and the controller.
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// Above the 2 s that a broker waits for the controller.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Above any name, ID or cause, and below the longest string of a request.
@@ -65,7 +67,22 @@ pub(super) async fn send<O: PrivateOperation>(
             &format!("A name or ID is longer than {TEXT_BYTES_MAX} bytes."),
         ));
     }
-    cluster.invoke_once(request(query), TIMEOUT).await?.result.map_err(|failure| match failure {
+    let mut last_progress = (String::new(), Instant::now());
+    let result = loop {
+        match cluster.invoke_once(request(query.clone()), TIMEOUT).await?.result {
+            // The brokers need more than one request to verify large entries. The message has the remaining bytes.
+            Err(OperationError::Failed(ErrorCode::OperationNotAttempted, message))
+                if message != last_progress.0 || last_progress.1.elapsed() < TIMEOUT =>
+            {
+                if message != last_progress.0 {
+                    last_progress = (message, Instant::now());
+                }
+                tokio::time::sleep(RETRY_BACKOFF).await;
+            }
+            result => break result,
+        }
+    };
+    result.map_err(|failure| match failure {
         OperationError::Unsupported => error(ErrorCode::UnsupportedVersion, NO_TRASH),
         // Only its text distinguishes a released node's unknown operation from the other causes, so all get the note.
         OperationError::Failed(code @ ErrorCode::UnsupportedVersion, message) => {

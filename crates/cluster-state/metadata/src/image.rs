@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use model::{NodeId, Offset, PartitionIndex, ProducerId, TIERED_KEY, TopicId, Uuid, enables_tiering};
 use record_schemas::metadata::{
-    AccessControlEntryRecord, DelegationTokenRecord, DeletedTopic, MetadataRecord, MetadataVersion, Mirror,
-    PRIVATE_RECORDS_FEATURE, TrashPurge, UserScramCredentialRecord,
+    AccessControlEntryRecord, DelegationTokenRecord, DeletedPartition, DeletedTopic, MetadataRecord,
+    MetadataVersion, Mirror, PRIVATE_RECORDS_FEATURE, TrashPurge, UserScramCredentialRecord,
 };
 
 use crate::cluster::{BrokerRegistration, ClusterImage, ControllerRegistration};
@@ -200,6 +200,11 @@ impl Image {
     /// Looks up a deleted topic. It may already be restored or erased.
     pub fn deleted_topic(&self, id: TopicId) -> Option<&DeletedTopic> {
         self.trash.topics.get(&id).map(Arc::as_ref)
+    }
+
+    /// Returns a partition of [`Self::deleted_topic`].
+    pub fn deleted_partition(&self, id: TopicId, index: PartitionIndex) -> Option<&DeletedPartition> {
+        self.deleted_topic(id)?.partitions.get(usize::try_from(index.get()).ok()?)
     }
 
     /// Returns the deleted topics in all states, sorted by ID.

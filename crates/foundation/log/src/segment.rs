@@ -381,6 +381,11 @@ impl LogSegment {
         dir.join(file_name(self.base_offset, TRANSACTION_INDEX_SUFFIX))
     }
 
+    /// Returns the size of the transaction index's file, or 0 without one.
+    pub fn txn_index_bytes(&self, disk: &dyn Disk, dir: &Path) -> u64 {
+        disk.file_len(&self.transaction_index_path(dir)).unwrap_or(0)
+    }
+
     /// Returns the paths of all files that it may have.
     pub fn paths(&self, dir: &Path) -> [PathBuf; 4] {
         [self.path(dir), self.index_path(dir), self.time_index_path(dir), self.transaction_index_path(dir)]

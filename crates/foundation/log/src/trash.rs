@@ -23,6 +23,7 @@ mod reader;
 pub mod remove;
 mod restore;
 mod segments;
+mod verify;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -44,6 +45,7 @@ pub use removal::{Disposal, Reason};
 pub use restore::NewLog;
 pub use segments::LogTrash;
 pub(crate) use segments::Removed;
+pub use verify::Verification;
 
 /// The migration journal. While a node has one, the migration can be rolled back.
 pub const MIGRATION_JOURNAL: &str = "kastle-migration.json";

@@ -234,8 +234,8 @@ impl<'a> UncleanElection<'a> {
 
     /// Returns the candidates that a restore awaits, and that have lost no unflushed writes since the deletion.
     fn intact_copies(&self) -> impl Iterator<Item = &LogQuery> {
-        let deleted = self.topic.origin.as_ref().and_then(|it| self.view.image.deleted_topic(it.topic_id));
-        let former = deleted.and_then(|it| it.partitions.get(usize::try_from(self.index.get()).ok()?));
+        let origin = self.topic.origin.as_ref();
+        let former = origin.and_then(|it| self.view.image.deleted_partition(it.topic_id, self.index));
         let mut awaited = self.awaited_by_restore();
         awaited.retain(|node| former.is_none_or(|it| !it.unflushed.contains(&node.get())));
         self.candidates.iter().filter(move |it| awaited.contains(&it.broker))

@@ -13,6 +13,7 @@ mod cluster;
 mod compaction;
 mod connections;
 mod coordinator_expiry;
+mod corrupt_entries;
 mod corruption;
 mod deposed_coordinator;
 mod dynamic_security;

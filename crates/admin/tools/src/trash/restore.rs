@@ -17,6 +17,8 @@ use crate::trash::notes;
 use crate::trash::selection::{EntryFilter, parse_name, parse_topic_id};
 use crate::{output, size};
 
+const VERIFYING: &str = "verifying the trash entries";
+
 #[derive(Args)]
 pub struct TopicArguments {
     /// Name of the deleted topic.
@@ -65,7 +67,9 @@ pub async fn run_topic(mut cluster: ClusterClient, arguments: &TopicArguments) -
         is_dry_run: arguments.change.dry_run,
         ..TrashQuery::default()
     };
+    let spinner = Progress::spinner(VERIFYING);
     let mut plan = trash::restore_topic(&mut cluster, query).await.map_err(notes::failure)?;
+    drop(spinner);
     report(&mut cluster, &mut plan, arguments.change, arguments.target.json).await
 }
 
@@ -80,13 +84,15 @@ pub async fn run_records(mut cluster: ClusterClient, arguments: &RecordsArgument
         let plan = Box::pin(copy(&mut cluster, query)).await?;
         return print_plan(&plan, true, arguments.change, arguments.target.json);
     }
+    let spinner = Progress::spinner(VERIFYING);
     let mut plan = trash::restore_records(&mut cluster, query).await.map_err(notes::failure)?;
+    drop(spinner);
     report(&mut cluster, &mut plan, arguments.change, arguments.target.json).await
 }
 
 /// Copies the records into a new topic, which needs no Kastle controller.
 async fn copy(cluster: &mut ClusterClient, query: TrashQuery) -> CommandResult<RestorePlan> {
-    let spinner = Progress::spinner("verifying the trash entries");
+    let spinner = Progress::spinner(VERIFYING);
     let plan = trash::prepare_copy(cluster, query.clone()).await.map_err(notes::failure)?;
     drop(spinner);
     let partitions = output::count(plan.partitions.len(), "partition");

@@ -242,7 +242,7 @@ fn list_unresolved(image: &Image, node: NodeId, leaders: &[LeaderHandle]) -> Vec
 /// unclean election or a power loss may have removed acknowledged markers.
 fn has_planned_copy(image: &Image, node: NodeId, leader: &LeaderHandle, origin: TopicId) -> Option<bool> {
     let partition = image.partition(leader.topic_id(), leader.index())?;
-    let deleted = image.deleted_topic(origin)?.partitions.get(usize::try_from(leader.index().get()).ok()?)?;
+    let deleted = image.deleted_partition(origin, leader.index())?;
     let restore = partition.restore()?;
     let is_clean = partition.unclean_epoch().get() <= restore.first_leader_epoch;
     let is_holder = restore.broker_id == node.get() || deleted.complete.contains(&node.get());

@@ -121,11 +121,13 @@ fn create_log(plane: &PlaneState, new_replica: &NewReplica) -> Result<(Log, Offs
     let NewReplica { key, name, placement, path, settings, source } = new_replica;
     let dir = placement.dir;
     plane.dirs.check(dir)?;
-    let _names = plane.dirs.lock_names();
+    let trash = &plane.trash.dirs[dir];
+    let is_damaged =
+        |entry| trash.is_damaged(entry) || trash.is_corrupt(entry, None, || plane.health.applier.set());
     // A follower would join the ISR without fetching the records that its copy has lost.
-    if let Some(source) = source
-        && !(source.is_follower && plane.trash.dirs[dir].is_damaged(&source.entry))
-    {
+    let source = source.as_ref().filter(|it| !(it.has_other_source && is_damaged(&it.entry)));
+    let _names = plane.dirs.lock_names();
+    if let Some(source) = source {
         let new = NewLog {
             partition: name,
             topic_id: key.0,
@@ -134,7 +136,7 @@ fn create_log(plane: &PlaneState, new_replica: &NewReplica) -> Result<(Log, Offs
             start: source.start,
             leader_epoch: source.leader_epoch,
         };
-        match plane.trash.dirs[dir].restore(&source.entry, source.live.as_deref(), &new) {
+        match trash.restore(&source.entry, source.live.as_deref(), &new) {
             Err(error) if source.leader_epoch.is_none() => {
                 tracing::warn!(partition = %name, %error, "cannot restore a follower's log; copying it from the leader");
             }

@@ -31,8 +31,8 @@ pub(super) struct RestoreSource {
     /// The directory of the log that it was removed from, if that still exists.
     pub(super) live: Option<PathBuf>,
     pub(super) continues_topic: bool,
-    /// Whether another broker leads the partition.
-    pub(super) is_follower: bool,
+    /// See [`NewTopicRestore::has_other_source`].
+    pub(super) has_other_source: bool,
     pub(super) start: Offset,
     /// The partition's first leader epoch, if this replica leads in it.
     pub(super) leader_epoch: Option<LeaderEpoch>,
@@ -61,12 +61,11 @@ impl RestoreSource {
             return None;
         };
         let live = live_dir(plane, (origin.topic_id, index), &mut entry, &own);
-        let leader = view.image.partition(key.0, index).and_then(|it| it.leader);
         Some(Self {
             dir,
             live,
             continues_topic: origin.is_deleted_topic,
-            is_follower: leader.is_some_and(|it| it != view.node),
+            has_other_source: restore.has_other_source,
             start: restore.log_start(entry.start),
             leader_epoch: restore.leader_epoch,
             entry,
@@ -190,7 +189,7 @@ fn restore_logs(
     for (partition, restore) in pending {
         plane.health.applier.set();
         let mut state = partition.write();
-        match restore_log(image, restore, partition, &mut state) {
+        match restore_log(plane, image, restore, partition, &mut state) {
             Ok(restored) => by_dir.entry(state.dir).or_default().extend(restored.map(|it| (partition, it))),
             Err(error) => {
                 tracing::error!(partition = %partition.name, %error, "cannot restore records from the trash; the replica is offline until a retry succeeds");
@@ -243,6 +242,7 @@ struct AppliedRestore {
 }
 
 fn restore_log(
+    plane: &PlaneState,
     image: &Image,
     restore: &InPlaceRestore,
     partition: &Partition,
@@ -257,7 +257,14 @@ fn restore_log(
     // A fetch response of the old leader would advance the log start offset again.
     state.replica.go_offline();
     let before = log.start_offset();
-    log.restore_start(start)?;
+    let trash = &plane.trash.dirs[state.dir];
+    let entries = trash.entries_of(&partition.name, Some(partition.key.0));
+    let mut needed = entries.iter().filter(|it| it.precedes_log() && it.end > start);
+    let prefers_leaders_copy = matches!(fallback, RestoreFallback::CopyAgain { .. })
+        && needed.any(|it| trash.is_corrupt(it, Some(log.dir()), || plane.health.applier.set()));
+    if !prefers_leaders_copy {
+        log.restore_start(start)?;
+    }
     let offsets = log.start_offset()..before;
     match fallback {
         _ if offsets.start <= start => {

@@ -96,7 +96,7 @@ fn sweep(plane: &PlaneState, image: &Image, may_expire: bool, ignored: i64) -> b
     for (dir, trash) in
         plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir))
     {
-        plane.hold_overlooked(trash);
+        plane.hold_unrestored(trash);
         let mut due = trash.entries(|it| if_due(it).is_some());
         if !due.is_empty() {
             plane.remove_needed(&mut due);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use log::trash::{Entry, Trash};
-use metadata::Image;
-use model::{LeaderEpoch, MetadataStatus, NodeId, Timestamp, TopicId, TrashCause};
+use metadata::{Image, Topic};
+use model::{LeaderEpoch, MetadataStatus, Timestamp, TopicId, TrashCause};
 
 use crate::partitions::plane::PlaneState;
 use crate::trash::claims::RestoreClaims;
@@ -16,32 +16,30 @@ impl RestoreClaims for PlaneState {
     }
 
     fn remove_claimed(&self, entries: &mut Vec<Entry>) {
-        remove_pending(self, &self.options.published.get().image, entries);
+        remove_claimed(self, &self.options.published.get().image, entries);
     }
 }
 
 impl PlaneState {
-    /// Removes the entries that neither expire nor are purged: the claimed ones, those of a [`later_deletion`], and those
-    /// that are about to be held.
+    /// Removes the entries that neither expire nor are purged: the claimed ones, and those of a [`later_deletion`].
     pub fn remove_needed(&self, entries: &mut Vec<Entry>) {
         // All checks use one image, because each deletion or restore moves an entry from one to another.
         let published = self.options.published.get();
-        remove_pending(self, &published.image, entries);
-        let may_be_overlooked = may_be_overlooked(&published.image, self.options.node);
-        entries.retain(|it| later_deletion(&published.image, it).is_none() && !may_be_overlooked(it));
+        remove_claimed(self, &published.image, entries);
+        entries.retain(|it| later_deletion(&published.image, it).is_none());
     }
 
     /// Holds the logs that the restore of their topic may lack, as when their log directory was missing. Blocks on the
     /// file system.
-    pub fn hold_overlooked(&self, trash: &Trash) {
+    pub fn hold_unrestored(&self, trash: &Trash) {
         if !trash.has(|it| it.reason.cause == TrashCause::TopicDeleted) {
             return;
         }
         let published = self.options.published.get();
-        let mut entries = trash.entries(may_be_overlooked(&published.image, self.options.node));
-        remove_pending(self, &published.image, &mut entries);
-        for entry in entries {
-            trash.hold_as_stray(&entry, "its topic was restored without it");
+        let restores = Restores::of(self, &published.image);
+        let entries = trash.entries(|it| restores.may_lack(it));
+        for entry in entries.iter().filter(|it| !restores.will_read(it)) {
+            trash.hold_as_stray(entry, "its topic was restored without it");
         }
     }
 }
@@ -54,40 +52,57 @@ pub fn later_deletion(image: &Image, entry: &Entry) -> Option<Timestamp> {
     (last.topic_id != source && last.is_restorable()).then(|| Timestamp::new(last.time))
 }
 
-/// Returns a test for the logs of restored topics whose records the metadata does not show to be restored from another copy.
-fn may_be_overlooked(image: &Image, node: NodeId) -> impl Fn(&Entry) -> bool {
-    let restored_as = BTreeMap::from_iter(image.topics().filter_map(|topic| {
-        Some((topic.origin.as_ref().filter(|it| it.is_deleted_topic)?.topic_id, topic.id))
-    }));
-    move |entry| {
+/// Removes the entries that a restore will read, or that are about to be held.
+fn remove_claimed(plane: &PlaneState, image: &Image, entries: &mut Vec<Entry>) {
+    let restores = Restores::of(plane, image);
+    entries.retain(|it| !restores.will_read(it) && !restores.may_lack(it));
+}
+
+/// The restores in one image.
+struct Restores<'a> {
+    plane: &'a PlaneState,
+    image: &'a Image,
+    /// The new topics, by the topic whose entries they started from.
+    targets: BTreeMap<TopicId, Vec<&'a Topic>>,
+}
+
+impl<'a> Restores<'a> {
+    fn of(plane: &'a PlaneState, image: &'a Image) -> Self {
+        let mut targets: BTreeMap<TopicId, Vec<&Topic>> = BTreeMap::new();
+        for topic in image.topics() {
+            if let Some(origin) = &topic.origin {
+                targets.entry(origin.topic_id).or_default().push(topic);
+            }
+        }
+        Self { plane, image, targets }
+    }
+
+    fn will_read(&self, entry: &Entry) -> bool {
+        let source = entry.topic_id.unwrap_or_default();
+        let new_topics = self.targets.get(&source).into_iter().flatten().map(|it| it.id);
+        // A topic that still exists is its own last successor, which covers a restore in place.
+        let mut targets = new_topics.chain([self.image.last_successor(source)]);
+        targets.any(|topic| is_claimed(self.plane, self.image, topic, entry))
+    }
+
+    /// Whether `entry` is the log of a restored topic, and the metadata does not show that an intact copy replaced it.
+    fn may_lack(&self, entry: &Entry) -> bool {
+        let (image, index) = (self.image, entry.partition.partition);
         let is_deleted_log = entry.reason.cause == TrashCause::TopicDeleted && entry.start < entry.end;
         let Some(source) = entry.topic_id.filter(|_| is_deleted_log) else { return false };
-        let Some(target) = restored_as.get(&source) else {
+        let mut targets = self.targets.get(&source).into_iter().flatten();
+        let Some(target) = targets.find(|it| it.origin.as_ref().is_some_and(|it| it.is_deleted_topic)) else {
             // The metadata describes only the last of several restores.
             let last = image.last_successor(source);
             return last != source && image.topic_by_id(last).is_some();
         };
-        let restore = image.partition(*target, entry.partition.partition).and_then(|it| it.restore());
-        restore.is_none_or(|it| {
-            it.end_offset < entry.end.get() || (it.broker_id == node.get() && it.entry_id == entry.id)
-        })
+        let Some(restore) = target.partition(index).and_then(|it| it.restore()) else { return true };
+        // A restore without an intact copy clears the complete replicas.
+        let had_intact_copy =
+            image.deleted_partition(source, index).is_some_and(|it| !it.complete.is_empty());
+        let was_chosen = restore.broker_id == self.plane.options.node.get() && restore.entry_id == entry.id;
+        !had_intact_copy || was_chosen || restore.end_offset < entry.end.get()
     }
-}
-
-fn remove_pending(plane: &PlaneState, image: &Image, entries: &mut Vec<Entry>) {
-    let mut restored_as: BTreeMap<TopicId, Vec<TopicId>> = BTreeMap::new();
-    for topic in image.topics() {
-        if let Some(origin) = &topic.origin {
-            restored_as.entry(origin.topic_id).or_default().push(topic.id);
-        }
-    }
-    entries.retain(|entry| {
-        let source = entry.topic_id.unwrap_or_default();
-        // A topic that still exists is its own last successor, which covers a restore in place.
-        let mut targets =
-            restored_as.get(&source).into_iter().flatten().copied().chain([image.last_successor(source)]);
-        !targets.any(|topic| is_claimed(plane, image, topic, entry))
-    });
 }
 
 /// Whether this broker's replica of `target` has yet to complete a restore that may read `entry`.

@@ -48,11 +48,13 @@ impl Log {
         self.restore_unknown_transactions()
     }
 
-    /// Reads the whole log only if a segment lacks its producer snapshot. Otherwise the log has always known the
-    /// transactions that start in the trash.
+    /// Reads the whole log only if a segment lacks its producer snapshot or its transaction index. Otherwise the log has
+    /// always known the transactions that start in the trash.
     fn restore_unknown_transactions(&mut self) -> Result<(), LogError> {
         let snapshots = BTreeSet::from_iter(self.snapshots()?);
-        if self.base_offsets().skip(1).all(|base| snapshots.contains(&base)) {
+        if self.base_offsets().skip(1).all(|base| snapshots.contains(&base))
+            && !self.trash.lacks_txn_index(self.topic_id)
+        {
             return Ok(());
         }
         self.restore_transactions()

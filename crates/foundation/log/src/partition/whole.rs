@@ -51,6 +51,8 @@ impl Trash {
                     (log.topic_id, log.size_bytes(), high_watermark);
                 (entry.start, entry.end) = (log.start_offset, log.verified_end_offset());
                 (entry.epoch, entry.recovery_point) = (log.epoch_at(entry.end.plus(-1)), log.recovery_point);
+                entry.txn_index_bytes =
+                    log.segments.iter().map(|it| it.txn_index_bytes(log.disk.as_ref(), &log.dir)).sum();
                 entry.has_open_transactions = log.producers.states().any(|it| it.transaction_start.is_some());
                 log.dir
             }
@@ -87,6 +89,7 @@ impl Trash {
     ) -> Result<(Log, Offset), LogError> {
         let is_part =
             entry.reason.cause.advances_start() || entry.reason.cause == TrashCause::CompactionChanged;
+        let lacks_txn_index = self.lacks_txn_index(entry);
         let params = RecoveryParams {
             // Closed segments have their indexes. Those of truncated ones describe another log.
             recovery_point: if is_part { entry.end.plus(-1) } else { entry.recovery_point },
@@ -106,6 +109,8 @@ impl Trash {
         )?;
         if is_part {
             log.truncate_copy_after(entry.end, self.context.now())?;
+        }
+        if is_part || lacks_txn_index {
             log.restore_transactions()?;
         }
         // The coordinators know the outcomes for a deleted topic.

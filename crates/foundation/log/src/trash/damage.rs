@@ -10,9 +10,15 @@ use model::{Offset, TopicId};
 
 use super::{Entry, LogTrash, Trash};
 use crate::log_end::LogEnd;
-use crate::segment::{LOG_SUFFIX, parse_name};
+use crate::segment::{LOG_SUFFIX, TRANSACTION_INDEX_SUFFIX, parse_name};
 
 impl LogTrash {
+    /// Whether an entry that precedes the log [lacks a transaction index](Trash::lacks_txn_index).
+    pub(crate) fn lacks_txn_index(&self, topic_id: Option<TopicId>) -> bool {
+        let Some((trash, partition)) = &self.0 else { return false };
+        trash.start_entries(partition, topic_id, None).iter().any(|it| trash.lacks_txn_index(it))
+    }
+
     /// Whether the segments of the entries that precede the log are known to end at `start`.
     pub(crate) fn ends_at(&self, topic_id: Option<TopicId>, start: Offset) -> bool {
         let Some((trash, partition)) = &self.0 else { return false };
@@ -25,10 +31,11 @@ impl LogTrash {
 }
 
 impl Trash {
-    /// Whether a segment with records of `entry` is missing, shortened or unreadable. Blocks on the file system.
+    /// Whether a segment with records of `entry` is missing, shortened, unreadable or known to be corrupt. Blocks on the
+    /// file system.
     pub fn is_damaged(&self, entry: &Entry) -> bool {
         let checked = self.has_shrunk(entry).and_then(|has_shrunk| Ok(has_shrunk && self.has_gap(entry)?));
-        checked.unwrap_or_else(|error| !disk::is_temporary(&error))
+        entry.is_corrupt == Some(true) || checked.unwrap_or_else(|error| !disk::is_temporary(&error))
     }
 
     /// Whether records were lost in the `gap` after the segment of `entries` at `base`.
@@ -54,12 +61,22 @@ impl Trash {
     }
 
     pub(super) fn has_shrunk(&self, entry: &Entry) -> io::Result<bool> {
+        Ok(self.bytes_of(entry, LOG_SUFFIX)? < entry.bytes)
+    }
+
+    /// Whether a transaction index of `entry` may be missing or shortened, which would expose aborted records.
+    pub(crate) fn lacks_txn_index(&self, entry: &Entry) -> bool {
+        entry.txn_index_bytes > 0
+            && self.bytes_of(entry, TRANSACTION_INDEX_SUFFIX).unwrap_or(0) < entry.txn_index_bytes
+    }
+
+    fn bytes_of(&self, entry: &Entry, suffix: &str) -> io::Result<u64> {
         let mut bytes = 0;
         for file in self.disk().list(&entry.path)? {
-            if parse_name(&file.name, LOG_SUFFIX).is_some() {
+            if parse_name(&file.name, suffix).is_some() {
                 bytes += self.disk().file_len(&entry.path.join(&file.name))?;
             }
         }
-        Ok(bytes < entry.bytes)
+        Ok(bytes)
     }
 }

@@ -46,6 +46,8 @@ pub struct Entry {
     pub purge_stamp: i64,
     /// Whether it neither expires nor is evicted.
     pub is_held: bool,
+    /// Whether its last [`Verification`](super::Verification) in this process has failed, if there was one.
+    pub is_corrupt: Option<bool>,
     /// The ID of the log's last entry, once the log has restarted or left this directory. The records then cannot return
     /// in place, since the next log lacks their open transactions and may have other segments or another history.
     pub last_of_log: Option<String>,
@@ -58,6 +60,9 @@ pub struct Entry {
     pub epoch: Option<LeaderEpoch>,
     /// The size of its segments.
     pub bytes: u64,
+    /// The size of its transaction indexes, if it is a whole log or advanced the log start offset. Release 0.4 does not
+    /// store it.
+    pub(crate) txn_index_bytes: u64,
     /// The base offsets of the segments that followed its own in the log, if it advanced the log start offset. Release
     /// 0.4 does not store them.
     pub(super) next_bases: BTreeSet<Offset>,
@@ -88,11 +93,13 @@ impl Entry {
             created: Timestamp::new(0),
             purge_stamp: 0,
             is_held: true,
+            is_corrupt: None,
             last_of_log: None,
             start: Offset::ZERO,
             end: Offset::ZERO,
             epoch: None,
             bytes: 0,
+            txn_index_bytes: 0,
             next_bases: BTreeSet::new(),
             high_watermark: Offset::ZERO,
             has_open_transactions: false,
@@ -173,6 +180,7 @@ impl Entry {
             ("end_offset", self.end.to_string()),
             ("leader_epoch", self.epoch.map_or(-1, LeaderEpoch::get).to_string()),
             ("bytes", self.bytes.to_string()),
+            ("txn_index_bytes", self.txn_index_bytes.to_string()),
             ("next_bases", self.next_bases.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")),
             ("high_watermark", self.high_watermark.to_string()),
             ("open_transactions", self.has_open_transactions.to_string()),
@@ -181,11 +189,18 @@ impl Entry {
             ("outcomes", outcomes.collect::<Vec<_>>().join(",")),
         ];
         let lines: String = fields.into_iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-        lines + LAST_LINE + if self.is_synced { SYNCED_LINE } else { "" }
+        let crc = crc32c::crc32c(lines.trim_end_matches('\n').as_bytes());
+        format!("{lines}crc={crc}\n") + LAST_LINE + if self.is_synced { SYNCED_LINE } else { "" }
     }
 
     fn parse(text: &str, dir: &Path) -> Option<Self> {
         let (lines, rest) = text.split_once(&format!("\n{LAST_LINE}"))?;
+        // Release 0.4 stores no checksum.
+        if let Some((covered, crc)) = lines.rsplit_once("\ncrc=")
+            && crc.parse() != Ok(crc32c::crc32c(covered.as_bytes()))
+        {
+            return None;
+        }
         let fields: BTreeMap<&str, &str> = lines.lines().filter_map(|line| line.split_once('=')).collect();
         let text = |key: &str| fields.get(key).copied();
         let number = |key: &str| text(key)?.parse::<i64>().ok();
@@ -219,11 +234,13 @@ impl Entry {
             created: Timestamp::new(number("created").or_else(|| number("time"))?),
             purge_stamp: number("purge_stamp")?,
             is_held: text("held")?.parse().ok()?,
+            is_corrupt: None,
             last_of_log: Some(text("last_of_log")?.to_owned()).filter(|it| !it.is_empty()),
             start: offset("start_offset")?,
             end: offset("end_offset")?,
             epoch: LeaderEpoch::from_wire(text("leader_epoch")?.parse().ok()?),
             bytes: text("bytes")?.parse().ok()?,
+            txn_index_bytes: text("txn_index_bytes").and_then(|it| it.parse().ok()).unwrap_or(0),
             next_bases: next_bases.filter_map(|it| Offset::from_wire(it.parse().ok()?)).collect(),
             high_watermark: offset("high_watermark")?,
             has_open_transactions: text("open_transactions")?.parse().ok()?,

@@ -146,6 +146,8 @@ impl LogTrash {
             extended.next_bases.extend(group.iter().map(|(_, _, end)| *end));
             // A segment that compaction has emptied is linked too, or a restore would consider it lost.
             let segments = group.iter().map(|(_, segment, _)| *segment);
+            extended.txn_index_bytes +=
+                segments.clone().map(|it| it.txn_index_bytes(trash.disk(), dir)).sum::<u64>();
             let link = |to: &Path| link_segments(trash.disk(), dir, segments, to);
             trash.extend_unless_full(group[0].0, &extended, link)?;
         }
@@ -317,6 +319,8 @@ impl Trash {
         let extended = Entry {
             bytes,
             uncommitted,
+            txn_index_bytes: entry.txn_index_bytes.max(later.txn_index_bytes),
+            is_corrupt: entry.is_corrupt.filter(|it| *it),
             outcomes: later.outcomes.clone(),
             start: entry.start.min(later.start),
             end: later.end,

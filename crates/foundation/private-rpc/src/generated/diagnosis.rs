@@ -1751,6 +1751,10 @@ pub struct TrashQuery {
     pub is_dry_run: bool,
     /// In every version.
     pub metadata_offset: i64,
+    /// In every version, tag 10.
+    pub verified_ids: Vec<String>,
+    /// In every version, tag 11.
+    pub verified_bytes: i64,
 }
 
 impl Wire for TrashQuery {
@@ -1766,11 +1770,18 @@ impl Wire for TrashQuery {
         self.allows_missing.put(form, out)?;
         self.is_dry_run.put(form, out)?;
         self.metadata_offset.put(form, out)?;
-        Tags::default().finish(form, out)
+        let mut tags = Tags::default();
+        if !self.verified_ids.is_empty() {
+            tags.put(10, &self.verified_ids, form)?;
+        }
+        if self.verified_bytes != 0 {
+            tags.put(11, &self.verified_bytes, form)?;
+        }
+        tags.finish(form, out)
     }
 
     fn get(form: Form, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let record = Self {
+        let mut record = Self {
             topic: Wire::get(form, reader)?,
             topic_id: Wire::get(form, reader)?,
             entry_id: Wire::get(form, reader)?,
@@ -1780,8 +1791,17 @@ impl Wire for TrashQuery {
             allows_missing: Wire::get(form, reader)?,
             is_dry_run: Wire::get(form, reader)?,
             metadata_offset: Wire::get(form, reader)?,
+            verified_ids: Vec::new(),
+            verified_bytes: 0,
         };
-        reader.tags(form, |_, _| Ok(false))?;
+        reader.tags(form, |tag, reader| {
+            match tag {
+                10 => record.verified_ids = Wire::get(form, reader)?,
+                11 => record.verified_bytes = Wire::get(form, reader)?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(record)
     }
 }
@@ -1884,6 +1904,8 @@ pub struct TrashEntry {
     pub lacks_records: bool,
     /// In every version, tag 12.
     pub gaps: Vec<OffsetGap>,
+    /// In every version, tag 13.
+    pub unverified_bytes: i64,
 }
 
 impl Wire for TrashEntry {
@@ -1920,6 +1942,9 @@ impl Wire for TrashEntry {
         if !self.gaps.is_empty() {
             tags.put(12, &self.gaps, form)?;
         }
+        if self.unverified_bytes != 0 {
+            tags.put(13, &self.unverified_bytes, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -1948,12 +1973,14 @@ impl Wire for TrashEntry {
             segment_end_offset: 0,
             lacks_records: false,
             gaps: Vec::new(),
+            unverified_bytes: 0,
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 10 => record.segment_end_offset = Wire::get(form, reader)?,
                 11 => record.lacks_records = Wire::get(form, reader)?,
                 12 => record.gaps = Wire::get(form, reader)?,
+                13 => record.unverified_bytes = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)

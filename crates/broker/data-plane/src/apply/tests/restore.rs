@@ -7,6 +7,7 @@ use std::time::Duration;
 use disk::{Disk, MemDisk, OpenMode};
 use log::trash::{Disposal, Entry, Reason};
 use model::{Offset, PartitionIndex, Timestamp, TopicId, TrashCause, Uuid};
+use private_rpc::diagnosis::TrashQuery;
 use record_schemas::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
     RemoveTopicRecord, TopicDeletion, TopicOrigin, TopicRecord, TrashPurge,
@@ -243,6 +244,41 @@ fn a_full_disk_evicts_no_entry_of_a_restore_that_is_not_applied() {
     }
 }
 
+#[test]
+fn a_full_disk_evicts_no_log_that_the_restore_of_its_topic_lacks() {
+    run(async {
+        let mut harness = follower_with_deleted_record(&disk()).await;
+        let deleted = harness.data.plane.trash.dirs[0].entries(|_| true).remove(0);
+        let mut entries = vec![deleted];
+        entries[0].reason.cause = TrashCause::TopicDeleted;
+        harness.apply_records(new_topic_restore("u", true, PartitionRestore::default())).await;
+        harness.data.plane.remove_claimed(&mut entries);
+        assert_eq!(entries, []);
+    });
+}
+
+#[test]
+fn the_next_listing_continues_an_incomplete_verification() {
+    run(async {
+        let disk = disk();
+        let harness = follower_with_deleted_record(&disk).await;
+        let entry = harness.data.plane.trash.dirs[0].entries(|_| true).remove(0);
+        let query = TrashQuery { verified_ids: vec![entry.id], ..TrashQuery::default() };
+        let list = async || {
+            let listed = harness.data.trash_entries(query.clone()).await.remove(0);
+            (listed.unverified_bytes > 0, listed.lacks_records)
+        };
+        for (descriptors, is_incomplete) in [(Some(0), true), (None, false), (Some(0), false)] {
+            disk.exhaust_descriptors_after(descriptors);
+            assert_eq!(list().await, (is_incomplete, false));
+        }
+        disk.exhaust_descriptors_after(None);
+        disk.flip(&entry.path.join(format!("{:020}.log", 0)), 30, 1).expect("it exists");
+        tokio::time::sleep(Duration::from_secs(61)).await;
+        assert_eq!(list().await, (false, true));
+    });
+}
+
 /// Claims every entry, and counts the scans.
 struct ClaimAll(Cell<u32>);
 
@@ -394,4 +430,19 @@ fn a_gap_within_a_copied_segment_is_not_a_missing_segment() {
             assert!(harness.data.stop().await);
         });
     }
+}
+
+#[test]
+fn a_topic_is_deleted_before_the_move_of_its_replica_is_counted() {
+    run(async {
+        let mut harness = Harness::open(&disk(), true).await;
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
+        let plane = harness.data.plane.clone();
+        let replica = plane.partitions().remove(0);
+        replica.write().dir = 1;
+        harness.apply_records(vec![RemoveTopicRecord { topic_id: TOPIC, deletion: None }.into()]).await;
+        plane.moves.finish(replica.key, 1, Some((0, 1)));
+        harness.apply_records(vec![topic(Uuid::from_u128(79), "u")]).await;
+        assert_eq!(harness.data.applier.lock().await.dir_counts, [0, 0]);
+    });
 }

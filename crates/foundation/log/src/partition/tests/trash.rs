@@ -4,6 +4,7 @@ mod compaction;
 mod foreign;
 mod gaps;
 mod transactions;
+mod verification;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -48,7 +48,9 @@ impl BrokerHandler for ListTrash {
             let is_restore_deferred = Cluster::of(call).require_restores().await.is_err();
             return Ok(TrashListing { is_restore_deferred, ..TrashListing::default() });
         }
-        Ok(visible(call.ctx, Cluster::of(call).list(&self.query).await))
+        // This request needs no permission, so it must not make the brokers read their entries.
+        let query = TrashQuery { verified_ids: Vec::new(), ..self.query };
+        Ok(visible(call.ctx, Cluster::of(call).list(&query).await))
     }
 }
 
@@ -73,7 +75,10 @@ impl BrokerHandler for RestoreRecords {
 
 impl BrokerHandler for PlanTrashCopy {
     async fn handle(self, call: BrokerCall<'_>) -> OperationResult<RestorePlan> {
-        Ok(Cluster::of(call).plan(call.ctx, restore::plan_copy, false, &self.query).await?)
+        // The client has the entries verified.
+        let (cluster, query) = (Cluster::of(call), &self.query);
+        let listing = cluster.list_for_plan(false, query).await?;
+        Ok(cluster.plan(call.ctx, restore::plan_copy, listing, query).await?)
     }
 }
 
@@ -166,11 +171,14 @@ impl<'a> Cluster<'a> {
         is_topic: bool,
         query: &TrashQuery,
     ) -> OperationResult<RestorePlan> {
-        let planner: Planner = if is_topic { restore::plan_topic } else { restore::plan_records };
         let planned = match self.require_restores().await {
-            Ok(()) => self.plan(ctx, planner, is_topic, query).await,
+            Ok(()) => Box::pin(self.verified_plan(ctx, is_topic, query)).await,
             Err(rejection) => Err(rejection),
         };
+        if matches!(planned, Err((ErrorCode::OperationNotAttempted, _))) {
+            // The client repeats the request, and only the last one is audited.
+            return Ok(planned?);
+        }
         let audited =
             AuditedRequest::restore(query, planned.as_ref().ok()).map(|it| it.begin(self.context, ctx));
         let restored = match planned {
@@ -221,33 +229,61 @@ impl<'a> Cluster<'a> {
         Ok(TrashCopyReport { bytes: i64::try_from(bytes).unwrap_or(i64::MAX), warnings })
     }
 
-    async fn plan(
+    /// Plans a restore, has the brokers verify the copies that it may use, and plans again with the result.
+    async fn verified_plan(
         &self,
         ctx: &RequestContext,
-        planner: Planner,
         is_topic: bool,
         query: &TrashQuery,
     ) -> Result<RestorePlan, Rejection> {
-        let invalid = |error| (ErrorCode::InvalidTopicException, format!("Topic name is invalid: {error}"));
-        TopicName::new(&query.topic).map_err(invalid)?;
+        let planner: Planner = if is_topic { restore::plan_topic } else { restore::plan_records };
+        let listing = self.list_for_plan(is_topic, query).await?;
+        let plan = self.plan(ctx, planner, listing.clone(), query).await?;
+        let verification = restore::verification_query(&self.context.published.get().image, &listing, &plan);
+        if verification.verified_ids.is_empty() {
+            return Ok(plan);
+        }
+        let listing = self.list(&verification).await;
+        if let Some(first) = listing.entries.iter().find(|it| it.unverified_bytes > 0) {
+            let bytes: i64 = listing.entries.iter().map(|it| it.unverified_bytes).sum();
+            let message = format!(
+                "The brokers have {bytes} bytes left to verify, including broker {}. Repeat this within a minute to continue.",
+                first.broker_id
+            );
+            return Err((ErrorCode::OperationNotAttempted, message));
+        }
+        self.plan(ctx, planner, listing, query).await
+    }
+
+    /// Lists all entries with the name of the topic in `query`.
+    async fn list_for_plan(&self, is_topic: bool, query: &TrashQuery) -> Result<TrashListing, Rejection> {
+        TopicName::new(&query.topic).map_err(invalid_name)?;
         if is_topic {
             let is_known = |image: &Image| restorable(image, query).next().is_some();
             _ = timeout(METADATA_WAIT, self.context.published.clone().wait_for(|it| is_known(&it.image)))
                 .await;
         }
-        let mut listing =
-            self.list(&TrashQuery { topic: query.topic.clone(), ..TrashQuery::default() }).await;
+        Ok(self.list(&TrashQuery { topic: query.topic.clone(), ..TrashQuery::default() }).await)
+    }
+
+    async fn plan(
+        &self,
+        ctx: &RequestContext,
+        planner: Planner,
+        mut listing: TrashListing,
+        query: &TrashQuery,
+    ) -> Result<RestorePlan, Rejection> {
         let forgotten = self.broker.data.forgotten_remote_entries(&listing.entries).await;
-        let warning = (forgotten.is_none() && !is_topic).then_some(REMOTE_UNREADABLE);
+        let warning = forgotten.is_none().then_some(REMOTE_UNREADABLE);
         listing.entries.extend(forgotten.unwrap_or_default());
         let selected = Vec::from_iter(listing.entries.iter().filter(|it| query.selects(it)).cloned());
         let (versioned, query) = (self.context.published.get(), query.clone());
         let plan = self.context.blocking.run(move || planner(&versioned.image, &listing, &query)).await;
         let mut plan = plan.map_err(|error| (error.code(), error.to_string()))?;
-        plan.warnings.extend(warning.map(str::to_owned));
+        plan.warnings.extend(warning.filter(|_| !plan.is_deleted_topic).map(str::to_owned));
         let of_retention = restored_retention::warnings(self.context, &plan, &selected);
         plan.warnings.extend(of_retention);
-        TopicName::new(&plan.target).map_err(invalid)?;
+        TopicName::new(&plan.target).map_err(invalid_name)?;
         if !ctx.authorize_create_topic(&plan.target) {
             let message = format!("This needs Create on topic '{}'.", plan.target);
             return Err((ErrorCode::TopicAuthorizationFailed, message));
@@ -418,6 +454,10 @@ fn visible(ctx: &RequestContext, mut listing: TrashListing) -> TrashListing {
     listing.entries.retain(|it| is_visible(&it.topic));
     listing.deleted_topics.retain(|it| is_visible(&it.topic));
     listing
+}
+
+fn invalid_name(error: impl std::fmt::Display) -> Rejection {
+    (ErrorCode::InvalidTopicException, format!("Topic name is invalid: {error}"))
 }
 
 fn describe_id(query: &TrashQuery) -> String {

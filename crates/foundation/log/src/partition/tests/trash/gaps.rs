@@ -39,7 +39,10 @@ fn rewrite_as_release_0_4(disk: &MemDisk, trash: &Trash) {
     for entry in trash.entries(|_| true) {
         let file = entry.path.join(TRASH_ENTRY_FILE);
         let text = String::from_utf8(read(disk, &file)).expect("it is text");
-        let old: String = text.split_inclusive('\n').filter(|it| !it.starts_with("next_bases=")).collect();
+        let old: String = text
+            .split_inclusive('\n')
+            .filter(|it| !it.starts_with("next_bases=") && !it.starts_with("crc="))
+            .collect();
         write_atomically(disk, &file, old.as_bytes()).expect("no fault");
     }
 }
@@ -49,6 +52,7 @@ fn segments_whose_last_records_were_compacted_return_in_place() {
     for (len, starts) in [(69, vec![4]), (0, vec![4]), (0, vec![2, 4])] {
         let ((mut log, trash), start) = (open_compacted(len), Offset::new(4));
         delete_below(&mut log, &starts);
+        assert!(!super::verification::is_corrupt(&trash, u64::MAX));
         assert!(!trash.entries(|_| true).iter().any(|it| trash.is_damaged(it)));
         assert_eq!(trash.contiguous_start(&partition("t"), topic_id(), start, start), Offset::ZERO);
         log.restore_start(Offset::ZERO).expect("no fault");

@@ -6,9 +6,10 @@ use disk::{Disk, MemDisk, OpenMode};
 use model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp, TrashCause};
 use records::batch::{BatchBuilder, BatchProducer, EndMarker, NewRecord};
 
-use super::{because, last_entry, log_with_trash, open_at, open_trash, path, restore_as_new};
+use super::{because, last_entry, log_with_trash, open_at, open_trash, partition, path, restore_as_new};
+use crate::ClosedLog;
 use crate::partition::Log;
-use crate::segment::{LOG_SUFFIX, SNAPSHOT_SUFFIX};
+use crate::segment::{LOG_SUFFIX, SNAPSHOT_SUFFIX, TRANSACTION_INDEX_SUFFIX, file_name};
 use crate::testing::erase;
 use crate::trash::Trash;
 
@@ -156,4 +157,32 @@ fn a_restore_does_not_reopen_a_transaction_whose_marker_was_compacted() {
     assert_eq!(log.aborted_between(Offset::new(2), end).expect("no fault").len(), 1);
     log.reload_producers(end).expect("no fault");
     assert_eq!(log.last_stable_offset(end), end);
+}
+
+#[test]
+fn a_restore_rebuilds_a_transaction_index_that_the_entry_has_lost() {
+    for is_whole in [false, true] {
+        let disk = MemDisk::new();
+        let (mut log, trash) = log_with_trash(&disk, 1_000);
+        write_transactions(&mut log);
+        log.roll(log.end_offset()).expect("no fault");
+        write_marker(&mut log, 3, 1, true);
+        log.flush().expect("no fault");
+        let lose_index = || {
+            let index = last_entry(&trash).path.join(file_name(Offset::new(2), TRANSACTION_INDEX_SUFFIX));
+            disk.remove_file(&index).expect("it exists");
+        };
+        if is_whole {
+            let closed = ClosedLog::Open(Box::new(log), Offset::new(4));
+            trash.dispose_log(&partition("t"), closed, &because(TrashCause::TopicDeleted)).expect("no fault");
+            lose_index();
+            log = restore_as_new(&trash, &last_entry(&trash), 0).expect("no fault");
+        } else {
+            log.delete_segments_below(Offset::new(3), &because(TrashCause::RecordsDeleted))
+                .expect("no fault");
+            lose_index();
+            log.restore_start(Offset::ZERO).expect("no fault");
+        }
+        assert_outcomes(&mut log, true);
+    }
 }

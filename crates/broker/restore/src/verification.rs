@@ -1,0 +1,41 @@
+//! Selects the entries whose batches the brokers verify before a plan is final.
+
+use std::collections::BTreeMap;
+
+use metadata::Image;
+use model::TrashCause;
+use private_rpc::diagnosis::{RestorePlan, TrashEntry, TrashListing, TrashQuery};
+
+use crate::records::advances_start;
+
+/// The bytes of older segments that all brokers verify together, if each replica gets its own copy back.
+const TAIL_BYTES: i64 = 3 << 30;
+
+/// Returns the query for a listing that verifies the entries of `plan`, and their copies on the other brokers.
+///
+/// A new topic is replicated from one copy, so all of it is verified. Otherwise the older segments return unchanged on
+/// each replica, and a large topic must not stay offline until they are read.
+pub fn verification_query(image: &Image, listing: &TrashListing, plan: &RestorePlan) -> TrashQuery {
+    let planned = BTreeMap::from_iter(plan.partitions.iter().map(|it| (it.partition, it)));
+    let by_id = BTreeMap::from_iter(listing.entries.iter().map(|it| (&it.id, it)));
+    let is_candidate = |entry: &&TrashEntry| {
+        if plan.is_deleted_topic {
+            return entry.cause == TrashCause::TopicDeleted.name()
+                && image.last_successor(entry.topic_id) == plan.topic_id;
+        }
+        let Some(log) = planned.get(&entry.partition) else { return false };
+        let is_same_kind = match by_id.get(&log.entry_id).filter(|it| !advances_start(it)) {
+            Some(chosen) => entry.cause == chosen.cause,
+            None => advances_start(entry),
+        };
+        let overlaps = log.start_offset < entry.end_offset && entry.start_offset < log.end_offset;
+        entry.topic_id == plan.topic_id && is_same_kind && overlaps
+    };
+    let local = listing.entries.iter().filter(|it| !it.is_remote);
+    let verified_ids = Vec::from_iter(local.filter(is_candidate).map(|it| it.id.clone()));
+    let verified_bytes = match plan.is_deleted_topic || plan.is_in_place {
+        true => TAIL_BYTES / i64::try_from(verified_ids.len().max(1)).unwrap_or(i64::MAX),
+        false => i64::MAX,
+    };
+    TrashQuery { topic: plan.topic.clone(), verified_ids, verified_bytes, ..TrashQuery::default() }
+}
