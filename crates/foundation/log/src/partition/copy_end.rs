@@ -10,7 +10,8 @@ use crate::producers::ActiveProducer;
 impl Log {
     /// Truncates the copy of an entry after the batch that has the record before `end`.
     pub(super) fn truncate_copy_after(&mut self, end: Offset, now: Timestamp) -> Result<(), LogError> {
-        let last = self.batch_at(end.plus(-1))?.filter(|it| it.base_offset < end);
+        // The header of a compressed message of format 0 or 1 has only its last offset.
+        let last = self.batch_at(end.plus(-1))?.filter(|it| it.base_offset < end || it.is_legacy_wrapper());
         self.truncate_to(last.map_or(end, |it| it.next_offset()))?;
         self.close_last_gap(now)
     }
