@@ -19,6 +19,17 @@ use crate::options::DataPlaneOptions;
 use crate::settings::TopicSettings;
 pub use crate::trash::history::{SettingsChange, SettingsHistory};
 
+/// Identifies a verification that takes several requests.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct VerificationKey {
+    /// The entry.
+    pub entry_id: String,
+    /// Whether all of it is read.
+    pub is_full: bool,
+    /// A restore does not rely on the result of a dry run.
+    pub is_dry_run: bool,
+}
+
 /// The trash of all log directories.
 pub struct BrokerTrash {
     /// The shared settings.
@@ -27,9 +38,8 @@ pub struct BrokerTrash {
     pub dirs: Vec<Arc<Trash>>,
     /// The recent retention and compaction settings of the topics.
     pub history: SettingsHistory,
-    /// The verifications that a repeated request continues, with their expiry. The key is the entry's ID, and whether all
-    /// of it is read.
-    pub verifications: Mutex<BTreeMap<(String, bool), (Millis, Verification)>>,
+    /// The verifications that a repeated request continues, with their expiry.
+    pub verifications: Mutex<BTreeMap<VerificationKey, (Millis, Verification)>>,
     /// The earliest end of the suspension of expiry, if it is suspended. That is assumed until the first check.
     held_until: Mutex<Option<Timestamp>>,
     clock: Arc<dyn net::Clock>,

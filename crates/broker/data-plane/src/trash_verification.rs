@@ -12,6 +12,7 @@ use private_rpc::diagnosis::TrashQuery;
 
 use crate::apply::restore::{entries_of, live_dir};
 use crate::partitions::plane::PlaneState;
+use crate::trash::VerificationKey;
 
 /// Leaves most of the timeout of a listing for its other work.
 const WORK_TIME: Duration = Duration::from_secs(5);
@@ -31,7 +32,7 @@ pub(crate) fn run(plane: &PlaneState, query: &TrashQuery) -> BTreeMap<String, u6
     for (_, trash) in plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir))
     {
         for entry in trash.entries(|it| ids.contains(&it.id)) {
-            let key = (entry.id.clone(), is_full);
+            let key = VerificationKey { entry_id: entry.id.clone(), is_full, is_dry_run: query.is_dry_run };
             let earlier = saved().get(&key).map(|(_, it)| it.clone());
             is_long |= earlier.is_some();
             let mut verification = earlier.unwrap_or_else(|| start(plane, entry, query.verified_bytes));
@@ -44,7 +45,8 @@ pub(crate) fn run(plane: &PlaneState, query: &TrashQuery) -> BTreeMap<String, u6
             verifications.push((key, verification));
         }
     }
-    let remaining = verifications.iter().map(|((id, _), it)| (id.clone(), it.remaining_bytes())).collect();
+    let remaining =
+        verifications.iter().map(|(key, it)| (key.entry_id.clone(), it.remaining_bytes())).collect();
     // Completed work is saved too, because another broker may need more requests.
     if is_long {
         let expires_at = clock.now().after(RESUME_TIME);

@@ -2,6 +2,7 @@
 //!
 //! A plan never guesses. It fails if the entries are ambiguous, or if it would serve less than an unreachable broker has.
 
+mod damage;
 mod records;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ use private_rpc::diagnosis::{RestoredPartition, TrashEntry};
 
 pub use records::{plan_copy, plan_records};
 pub use topic::plan_topic;
-pub use verification::verification_query;
+pub use verification::{check_verified, verification_query};
 
 /// The number of items that a message names.
 const NAMED_MAX: usize = 10;
@@ -33,9 +34,14 @@ pub enum RestoreError {
         "The metadata has no deleted topic '{0}', but the trash has logs with that name. `kastle trash restore {0}` returns their records in a new topic."
     )]
     OnlyLogs(String),
-    /// No entry matches.
-    #[error("The trash has no matching records of topic '{0}'. `kastle trash list` shows what it has.")]
-    NoEntry(String),
+    /// No entry matches. The second text names any unreachable brokers.
+    #[error("The trash has no matching records of topic '{0}'. `kastle trash list` shows what it has.{1}")]
+    NoEntry(String, String),
+    /// The best selected copy is damaged, and another one may have its lost records.
+    #[error(
+        "These partitions of '{0}' would return from a damaged copy: {1}. Start any stopped brokers, and look for other copies with `kastle trash list {0} --entries`. Raise log.trash.retention.ms to keep them meanwhile. If you allow it (--allow-missing), the damaged copy is used."
+    )]
+    Damaged(String, String),
     /// The entries are those of a deleted topic.
     #[error(
         "Topic '{0}' was deleted. `kastle topics restore {0}` brings it back with its configs and committed offsets."
@@ -87,6 +93,11 @@ pub enum RestoreError {
         "Some records of '{0}' are in the remote storage, and only a Kastle controller can restore those. Until then, select a local entry (--entry)."
     )]
     RemoteCopy(String),
+    /// The brokers need another request to verify their entries.
+    #[error(
+        "The brokers have {0} bytes left to verify, including broker {1}. Repeat this within a minute to continue."
+    )]
+    Unverified(i64, i32),
     /// Some brokers could not apply the restore.
     #[error(
         "These brokers run an earlier release: {0}. Finish the upgrade first, or unregister a broker that will not return."
@@ -98,7 +109,7 @@ impl RestoreError {
     /// Returns the error code for the client.
     pub fn code(&self) -> ErrorCode {
         match self {
-            Self::NoTopic(_) | Self::OnlyLogs(_) | Self::NoEntry(_) => ErrorCode::UnknownTopicOrPartition,
+            Self::NoTopic(_) | Self::OnlyLogs(_) | Self::NoEntry(..) => ErrorCode::UnknownTopicOrPartition,
             Self::WholeTopic(_) | Self::SeveralTopics(..) | Self::SeveralCauses(..) => {
                 ErrorCode::InvalidRequest
             }
@@ -106,10 +117,11 @@ impl RestoreError {
                 ErrorCode::PolicyViolation
             }
             Self::Exists(_) => ErrorCode::TopicAlreadyExists,
-            Self::Missing(..) | Self::RemoteMissing(..) | Self::StillInEffect(..) => {
+            Self::Damaged(..) | Self::Missing(..) | Self::RemoteMissing(..) | Self::StillInEffect(..) => {
                 ErrorCode::PolicyViolation
             }
             Self::OpenTransaction(..) => ErrorCode::ConcurrentTransactions,
+            Self::Unverified(..) => ErrorCode::OperationNotAttempted,
             Self::Outdated(_) => ErrorCode::UnsupportedVersion,
         }
     }

@@ -9,7 +9,7 @@ use private_rpc::diagnosis::{
     RESTORE_REPLICATION_FACTOR, RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery,
 };
 
-use crate::{RestoreError, check_upgraded, from_entry, some_of, tiered, unused_name};
+use crate::{RestoreError, check_upgraded, damage, from_entry, some_of, tiered, unused_name};
 
 /// The default name of the new topic ends with this.
 const TARGET_SUFFIX: &str = "-restored";
@@ -60,12 +60,12 @@ pub fn plan_records(
             return Err(RestoreError::StillInEffect(plan.topic, active.broker_id, active.detail.clone()));
         }
         plan.warnings.extend(in_place_warnings(&left_out, &skipped));
-        plan.warnings.extend(damage_warning(&plan, listing));
+        plan.warnings.extend(damage::check(&plan, listing, query)?);
         plan.warnings.extend(other_cause_warnings(&plan, listing, &selected));
         return Ok(RestorePlan { target: plan.topic.clone(), is_in_place: true, ..plan });
     }
     let mut plan = into_new_topic(image, plan, query, &selected, &local)?;
-    plan.warnings.extend(damage_warning(&plan, listing));
+    plan.warnings.extend(damage::check(&plan, listing, query)?);
     let warning = missing_markers(image, &plan, &selected);
     plan.warnings.extend(warning);
     let incomplete = deleted_topic_warnings(image, &plan, listing);
@@ -93,32 +93,6 @@ fn in_place_warnings(left_out: &[i32], skipped: &[String]) -> Vec<String> {
         ));
     }
     warnings
-}
-
-/// Returns a warning if the plan uses damaged entries.
-fn damage_warning(plan: &RestorePlan, listing: &TrashListing) -> Option<String> {
-    let entries = by_partition(listing.entries.iter().filter(|it| it.topic_id == plan.topic_id));
-    let mut affected = Vec::new();
-    for log in &plan.partitions {
-        let damaged = log.holders.iter().filter(|it| is_damaged(log, **it, &entries[&log.partition]));
-        affected.extend(damaged.map(|broker| format!("{} (broker {broker})", log.partition)));
-    }
-    (!affected.is_empty()).then(|| {
-        format!(
-            "These partitions return from a damaged copy: {}. `kastle trash list --entries` shows any others.",
-            some_of(&affected)
-        )
-    })
-}
-
-/// Whether `broker` would restore `log` from a damaged one of the partition's `entries`.
-fn is_damaged(log: &RestoredPartition, broker: i32, entries: &[&TrashEntry]) -> bool {
-    if let Some(only) = entries.iter().find(|it| it.id == log.entry_id && !advances_start(it)) {
-        return only.lacks_records;
-    }
-    let mut damaged = entries.iter().filter(|it| it.lacks_records && it.broker_id == broker);
-    damaged
-        .any(|it| advances_start(it) && log.start_offset < it.end_offset && it.start_offset < log.end_offset)
 }
 
 /// Returns warnings for the entries of unselected causes that may have records which the plan lacks.
@@ -317,7 +291,7 @@ fn into_new_topic(
         let recency = |it: &RestoredPartition| is_whole.then_some((it.leader_epoch, it.end_offset));
         candidates
             .sort_by_key(|it| (recency(it), content(it), it.end_offset - first_offset(it), it.leader_epoch));
-        let candidates = prefer_intact(&candidates, &[&entries[..], related].concat());
+        let candidates = damage::prefer_intact(&candidates, &[&entries[..], related].concat());
         let may_diverge = !is_whole
             && !is_compacted
             && !entries.iter().all(|it| advances_start(it) || tiered::can_return(it));
@@ -352,19 +326,6 @@ fn into_new_topic(
         )
     }));
     Ok(plan)
-}
-
-/// Reorders `candidates`, the best last, so that a damaged one yields to another broker's intact copy of its offsets.
-fn prefer_intact(candidates: &[RestoredPartition], entries: &[&TrashEntry]) -> Vec<RestoredPartition> {
-    let is_intact = |it: &RestoredPartition| !is_damaged(it, it.holders[0], entries);
-    let intact = Vec::from_iter(candidates.iter().filter(|it| is_intact(it)));
-    let has_substitute = |log: &RestoredPartition| {
-        let mut others = intact.iter().filter(|it| it.holders != log.holders);
-        others.any(|it| it.start_offset < log.end_offset && log.start_offset < it.end_offset)
-    };
-    let mut sorted = candidates.to_vec();
-    sorted.sort_by_cached_key(|it| is_intact(it) || !has_substitute(it));
-    sorted
 }
 
 /// Whether `log` has the offsets of `other`, and the same history. Only an equal leader epoch shows that for entries
@@ -431,7 +392,10 @@ fn select<'a>(
     let name = query.topic.clone();
     if entries.is_empty() {
         return Err(if whole.is_empty() {
-            RestoreError::NoEntry(name)
+            RestoreError::NoEntry(
+                name,
+                unreachable_warning(listing).map(|it| format!(" {it}")).unwrap_or_default(),
+            )
         } else {
             RestoreError::WholeTopic(name)
         });
@@ -478,11 +442,14 @@ fn in_place(
             .filter(is_usable)
             .any(|it| it.broker_id == *node && it.lacks_records && it.end_offset > start)
     };
-    if holders.iter().filter(|it| !is_corrupt(it)).count() >= partition.restore_holders_min() {
+    // An ISR member may lead at any time.
+    if !holders.iter().all(is_corrupt) {
         holders.retain(|it| !is_corrupt(it));
+        if holders.len() + unknown < partition.restore_holders_min() {
+            return None;
+        }
     }
-    holders
-        .sort_by_key(|node| (is_corrupt(node), partition.leader.is_none_or(|leader| leader.get() != *node)));
+    holders.sort_by_key(|node| partition.leader.is_none_or(|leader| leader.get() != *node));
     let leader = *holders.first()?;
     let own =
         || all.iter().filter(move |it| it.broker_id == leader && it.is_contiguous && it.end_offset > start);
@@ -513,7 +480,9 @@ pub(crate) fn advances_start(entry: &TrashEntry) -> bool {
     !entry.is_remote && TrashCause::from_name(&entry.cause).is_some_and(TrashCause::advances_start)
 }
 
-fn by_partition<'a>(entries: impl Iterator<Item = &'a TrashEntry>) -> BTreeMap<i32, Vec<&'a TrashEntry>> {
+pub(crate) fn by_partition<'a>(
+    entries: impl Iterator<Item = &'a TrashEntry>,
+) -> BTreeMap<i32, Vec<&'a TrashEntry>> {
     let mut all: BTreeMap<i32, Vec<_>> = BTreeMap::new();
     entries.for_each(|entry| all.entry(entry.partition).or_default().push(entry));
     all

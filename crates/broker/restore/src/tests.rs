@@ -147,7 +147,7 @@ fn records_return_in_place_as_far_as_most_of_the_isr_has_them() {
     check(
         "1 followed-leader 0 9 0 contiguous;2 records-deleted 0 9 0 contiguous short",
         query(),
-        "t [1, 2] 0..9!",
+        "t-restored [1] 0..9",
     );
     check(all, TrashQuery { since: 2, ..query() }, "t [2, 1] 4..9");
     check(all, TrashQuery { target: "u".to_owned(), entry_id: "e2".to_owned(), ..query() }, "u [2] 0..9");
@@ -444,4 +444,37 @@ fn a_new_topic_from_a_contiguous_entry_has_a_warning_if_transactions_are_used() 
     let record: MetadataRecord = TopicRecord { name, topic_id: Uuid::from_u128(9), origin: None }.into();
     image.replay(Offset::ZERO, &record, &mut MetadataDelta::default()).expect("valid");
     assert_eq!(describe(plan_records(&image, &listing, &query)), "u [1] 0..5!");
+}
+
+#[test]
+fn a_damaged_entry_is_not_used_unasked_while_another_broker_may_have_its_records() {
+    let (one, both) = ("1 truncated 0 9 1 short", "1 truncated 0 9 1 short;2 truncated 0 9 1 short");
+    for (entries, unreachable, allows_missing, expected) in [
+        (one, vec![], false, "t-restored [1] 0..9!"),
+        (one, vec![2], false, "Damaged"),
+        (both, vec![], false, "Damaged"),
+        (both, vec![], true, "t-restored [2] 0..9!"),
+    ] {
+        let query = TrashQuery { allows_missing, ..query() };
+        assert_eq!(
+            describe(plan_records(&image(&[7], true), &listing(entries, &unreachable), &query)),
+            expected
+        );
+    }
+    let error = plan_records(&image(&[7], true), &listing("", &[2]), &query()).expect_err("no entry");
+    assert!(error.to_string().ends_with("may have more records: 2."), "{error}");
+}
+
+#[test]
+fn a_verification_does_not_continue_until_its_entries_expire() {
+    let verification = TrashQuery { verified_ids: vec!["e0".to_owned()], ..query() };
+    let repeats = || Err(RestoreError::Unverified(5, 1));
+    for (bytes, expires_at, expected) in
+        [(0, 9, Ok(false)), (5, 9, Ok(true)), (5, -1, repeats()), (5, 999_000, repeats())]
+    {
+        let mut listing = listing("1 topic-deleted 0 9 1", &[]);
+        (listing.entries[0].unverified_bytes, listing.entries[0].expires_at) = (bytes, expires_at);
+        let checked = crate::check_verified(&listing, &verification, model::Timestamp::new(0));
+        assert_eq!(checked.map(|warning| warning.is_some()), expected);
+    }
 }

@@ -1,15 +1,18 @@
 //! Selects the entries whose batches the brokers verify before a plan is final.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Image;
-use model::TrashCause;
+use model::{Timestamp, TrashCause};
 use private_rpc::diagnosis::{RestorePlan, TrashEntry, TrashListing, TrashQuery};
 
+use crate::RestoreError;
 use crate::records::advances_start;
 
 /// The bytes of older segments that all brokers verify together, if each replica gets its own copy back.
 const TAIL_BYTES: i64 = 3 << 30;
+/// Above the time of a request that plans and commits a restore.
+const EXPIRY_MARGIN_MS: i64 = 120_000;
 
 /// Returns the query for a listing that verifies the entries of `plan`, and their copies on the other brokers.
 ///
@@ -38,4 +41,26 @@ pub fn verification_query(image: &Image, listing: &TrashListing, plan: &RestoreP
         false => i64::MAX,
     };
     TrashQuery { topic: plan.topic.clone(), verified_ids, verified_bytes, ..TrashQuery::default() }
+}
+
+/// Fails if `listing` has not completed the `verification`. Returns a warning instead if the records could expire before
+/// another request does.
+pub fn check_verified(
+    listing: &TrashListing,
+    verification: &TrashQuery,
+    now: Timestamp,
+) -> Result<Option<String>, RestoreError> {
+    let Some(first) = listing.entries.iter().find(|it| it.unverified_bytes > 0) else { return Ok(None) };
+    let ids = BTreeSet::from_iter(&verification.verified_ids);
+    let mut needed = listing
+        .entries
+        .iter()
+        .filter(|it| (it.is_remote && it.cause != TrashCause::Expired.name()) || ids.contains(&it.id));
+    if needed.any(|it| (0..now.get() + EXPIRY_MARGIN_MS).contains(&it.expires_at)) {
+        return Ok(Some(
+            "The copies were only partly verified, because some were about to expire.".to_owned(),
+        ));
+    }
+    let bytes = listing.entries.iter().map(|it| it.unverified_bytes).sum();
+    Err(RestoreError::Unverified(bytes, first.broker_id))
 }

@@ -17,6 +17,8 @@ use crate::segment::{BatchCursor, LOG_SUFFIX, SEGMENT_SUFFIXES, ScanError, file_
 
 /// The bytes that one call of [`Trash::verify_next`] reads, roughly.
 const STEP_BYTES: u32 = 4 << 20;
+/// Each batch takes a read, which may be slow.
+const STEP_BATCHES: usize = 256;
 /// The least that [`Trash::is_corrupt`] reads. The broker applies no metadata meanwhile.
 const LATE_TAIL_BYTES: u64 = 16 << 20;
 
@@ -107,10 +109,11 @@ impl UnreadSegment {
         let file = disk.open(&self.path, OpenMode::Read)?;
         let mut cursor = BatchCursor::new(file.clone(), self.position, self.len);
         let (mut bytes, step_end) = (Vec::new(), self.position.saturating_add(STEP_BYTES));
-        while self.position < step_end
-            && self.next < entry.end
-            && let Some(batch) = cursor.next().map_err(scan_error)?
-        {
+        for _ in 0..STEP_BATCHES {
+            if self.position >= step_end || self.next >= entry.end {
+                break;
+            }
+            let Some(batch) = cursor.next().map_err(scan_error)? else { break };
             let header = &batch.header;
             // A corrupt length fails here, before memory is allocated. A torn write may follow the entry's last batch.
             let following = match cursor.peek_header() {

@@ -243,16 +243,13 @@ impl<'a> Cluster<'a> {
         if verification.verified_ids.is_empty() {
             return Ok(plan);
         }
+        let verification = TrashQuery { is_dry_run: query.is_dry_run, ..verification };
         let listing = self.list(&verification).await;
-        if let Some(first) = listing.entries.iter().find(|it| it.unverified_bytes > 0) {
-            let bytes: i64 = listing.entries.iter().map(|it| it.unverified_bytes).sum();
-            let message = format!(
-                "The brokers have {bytes} bytes left to verify, including broker {}. Repeat this within a minute to continue.",
-                first.broker_id
-            );
-            return Err((ErrorCode::OperationNotAttempted, message));
-        }
-        self.plan(ctx, planner, listing, query).await
+        let verified = restore::check_verified(&listing, &verification, self.context.clock.agreed().presumed);
+        let warning = verified.map_err(|error| (error.code(), error.to_string()))?;
+        let mut plan = self.plan(ctx, planner, listing, query).await?;
+        plan.warnings.extend(warning);
+        Ok(plan)
     }
 
     /// Lists all entries with the name of the topic in `query`.

@@ -1,0 +1,59 @@
+//! Keeps damaged entries out of the plan for deleted records.
+
+use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
+
+use crate::records::{advances_start, by_partition};
+use crate::{RestoreError, some_of};
+
+/// Rejects a plan that uses a damaged entry while it ignores another broker's copy. Returns a warning for any other that
+/// uses one.
+pub(crate) fn check(
+    plan: &RestorePlan,
+    listing: &TrashListing,
+    query: &TrashQuery,
+) -> Result<Option<String>, RestoreError> {
+    let entries = by_partition(listing.entries.iter().filter(|it| it.topic_id == plan.topic_id));
+    let (mut affected, mut ignores_copy) = (Vec::new(), !listing.unreachable.is_empty());
+    for log in &plan.partitions {
+        let entries = &entries[&log.partition];
+        for broker in log.holders.iter().filter(|it| is_damaged(log, **it, entries)) {
+            affected.push(format!("{} (broker {broker})", log.partition));
+            let mut others = entries.iter().filter(|it| !log.holders.contains(&it.broker_id));
+            ignores_copy |=
+                others.any(|it| log.start_offset < it.end_offset && it.start_offset < log.end_offset);
+        }
+    }
+    if affected.is_empty() {
+        return Ok(None);
+    }
+    if ignores_copy && !query.allows_missing && query.entry_id.is_empty() {
+        return Err(RestoreError::Damaged(plan.topic.clone(), some_of(&affected)));
+    }
+    Ok(Some(format!("These partitions return from a damaged copy: {}.", some_of(&affected))))
+}
+
+/// Reorders `candidates`, the best last, so that a damaged one yields to another broker's intact copy of its offsets.
+pub(crate) fn prefer_intact(
+    candidates: &[RestoredPartition],
+    entries: &[&TrashEntry],
+) -> Vec<RestoredPartition> {
+    let is_intact = |it: &RestoredPartition| !is_damaged(it, it.holders[0], entries);
+    let intact = Vec::from_iter(candidates.iter().filter(|it| is_intact(it)));
+    let has_substitute = |log: &RestoredPartition| {
+        let mut others = intact.iter().filter(|it| it.holders != log.holders);
+        others.any(|it| it.start_offset < log.end_offset && log.start_offset < it.end_offset)
+    };
+    let mut sorted = candidates.to_vec();
+    sorted.sort_by_cached_key(|it| is_intact(it) || !has_substitute(it));
+    sorted
+}
+
+/// Whether `broker` would restore `log` from a damaged one of the partition's `entries`.
+fn is_damaged(log: &RestoredPartition, broker: i32, entries: &[&TrashEntry]) -> bool {
+    if let Some(only) = entries.iter().find(|it| it.id == log.entry_id && !advances_start(it)) {
+        return only.lacks_records;
+    }
+    let mut damaged = entries.iter().filter(|it| it.lacks_records && it.broker_id == broker);
+    damaged
+        .any(|it| advances_start(it) && log.start_offset < it.end_offset && it.start_offset < log.end_offset)
+}
