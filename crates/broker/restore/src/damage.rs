@@ -2,8 +2,7 @@
 
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
 
-use crate::records::{advances_start, by_partition};
-use crate::{RestoreError, some_of};
+use crate::{RestoreError, advances_start, by_partition, some_of};
 
 /// Rejects a plan that uses a damaged entry while it ignores another broker's copy. Returns a warning for any other that
 /// uses one.

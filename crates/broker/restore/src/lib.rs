@@ -10,8 +10,10 @@ mod tiered;
 mod topic;
 mod verification;
 
+use std::collections::BTreeMap;
+
 use metadata::Image;
-use model::ErrorCode;
+use model::{ErrorCode, TrashCause};
 use private_rpc::diagnosis::{RestoredPartition, TrashEntry};
 
 pub use records::{plan_copy, plan_records};
@@ -39,7 +41,7 @@ pub enum RestoreError {
     NoEntry(String, String),
     /// The best selected copy is damaged, and another one may have its lost records.
     #[error(
-        "These partitions of '{0}' would return from a damaged copy: {1}. Start any stopped brokers, and look for other copies with `kastle trash list {0} --entries`. Raise log.trash.retention.ms to keep them meanwhile. If you allow it (--allow-missing), the damaged copy is used."
+        "These partitions of '{0}' would return from a damaged copy: {1}. Start any stopped brokers, or restore another copy from `kastle trash list {0} --entries` with `kastle trash restore {0} --entry ID --as NEW`. Raise log.trash.retention.ms to keep them meanwhile. If you allow it (--allow-missing), the damaged copy is used."
     )]
     Damaged(String, String),
     /// The entries are those of a deleted topic.
@@ -150,6 +152,16 @@ fn from_entry(entry: &TrashEntry) -> RestoredPartition {
         bytes: entry.bytes,
         ..RestoredPartition::default()
     }
+}
+
+fn advances_start(entry: &TrashEntry) -> bool {
+    !entry.is_remote && TrashCause::from_name(&entry.cause).is_some_and(TrashCause::advances_start)
+}
+
+fn by_partition<'a>(entries: impl Iterator<Item = &'a TrashEntry>) -> BTreeMap<i32, Vec<&'a TrashEntry>> {
+    let mut all: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+    entries.for_each(|entry| all.entry(entry.partition).or_default().push(entry));
+    all
 }
 
 /// Lists the first few items.

@@ -9,7 +9,10 @@ use private_rpc::diagnosis::{
     RESTORE_REPLICATION_FACTOR, RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery,
 };
 
-use crate::{RestoreError, check_upgraded, damage, from_entry, some_of, tiered, unused_name};
+use crate::{
+    RestoreError, advances_start, by_partition, check_upgraded, damage, from_entry, some_of, tiered,
+    unused_name,
+};
 
 /// The default name of the new topic ends with this.
 const TARGET_SUFFIX: &str = "-restored";
@@ -474,16 +477,4 @@ fn with_earlier(entry: &TrashEntry, all: &[&TrashEntry]) -> RestoredPartition {
         (plan.start_offset, plan.bytes) = (earlier.start_offset, plan.bytes + earlier.bytes);
     }
     plan
-}
-
-pub(crate) fn advances_start(entry: &TrashEntry) -> bool {
-    !entry.is_remote && TrashCause::from_name(&entry.cause).is_some_and(TrashCause::advances_start)
-}
-
-pub(crate) fn by_partition<'a>(
-    entries: impl Iterator<Item = &'a TrashEntry>,
-) -> BTreeMap<i32, Vec<&'a TrashEntry>> {
-    let mut all: BTreeMap<i32, Vec<_>> = BTreeMap::new();
-    entries.for_each(|entry| all.entry(entry.partition).or_default().push(entry));
-    all
 }

@@ -110,6 +110,7 @@ fn a_deleted_topic_starts_from_its_best_copy_or_waits_for_it() {
     check("1 topic-deleted 0 5 1 open", &[2], false, "t [1] 0..5!");
     check("1 topic-deleted 0 5 1 short", &[2], false, "t [2] -1..-1!");
     check("1 topic-deleted 0 5 1 short open", &[], false, "UnknownOutcome");
+    check("1 topic-deleted 0 9 1 short;3 topic-deleted 0 2 1", &[], true, "t [1, 3] 0..9!");
     check("", &[3], true, "t [3] -1..-1!");
     check("1 truncated 3 5 1", &[], false, "Missing");
     check("", &[], true, "t [] 0..0!");
@@ -338,7 +339,7 @@ fn an_intact_copy_is_preferred_to_a_damaged_one() {
     for (entries, expected) in [
         ("1 topic-deleted 0 9 1 short;2 topic-deleted 0 8 1", "t [2, 1] 0..8"),
         ("1 topic-deleted 0 9 1 short;3 topic-deleted 0 9 1", "t [3, 1] 0..9!"),
-        ("1 topic-deleted 0 9 1 short;3 topic-deleted 0 2 1", "t [1, 3] 0..9!"),
+        ("1 topic-deleted 0 9 1 short;3 topic-deleted 0 2 1", "Damaged"),
     ] {
         assert_eq!(describe(plan_topic(&image(&[7], false), &listing(entries, &[]), &query())), expected);
     }

@@ -58,6 +58,8 @@ struct TopicPlanner<'a> {
 struct Findings {
     offline: Vec<String>,
     incomplete: Vec<i32>,
+    /// Their best copy is damaged, and a shorter one that is not would be truncated to match it.
+    damaged: Vec<i32>,
     open: Vec<i32>,
     unknown_outcome: Vec<i32>,
     missing: Vec<i32>,
@@ -108,6 +110,8 @@ impl TopicPlanner<'_> {
             return RestoredPartition { is_available: true, ..empty };
         };
         self.findings.incomplete.extend((!is_complete || best.lacks_records).then_some(index));
+        let has_undamaged = copies.iter().any(|it| !it.lacks_records && it.start_offset < it.end_offset);
+        self.findings.damaged.extend((best.lacks_records && has_undamaged).then_some(index));
         self.findings.open.extend(best.has_open_transactions.then_some(index));
         self.findings.unknown_outcome.extend((best.has_open_transactions && !is_complete).then_some(index));
         RestoredPartition {
@@ -154,6 +158,9 @@ impl TopicPlanner<'_> {
         }
         if !findings.missing.is_empty() && !self.query.allows_missing {
             return Err(RestoreError::Missing(name, some_of(&findings.missing)));
+        }
+        if !findings.damaged.is_empty() && !self.query.allows_missing {
+            return Err(RestoreError::Damaged(name, some_of(&findings.damaged)));
         }
         if !findings.unknown_outcome.is_empty() && !self.query.allows_missing {
             return Err(RestoreError::UnknownOutcome(name, some_of(&findings.unknown_outcome)));

@@ -6,8 +6,7 @@ use metadata::Image;
 use model::{Timestamp, TrashCause};
 use private_rpc::diagnosis::{RestorePlan, TrashEntry, TrashListing, TrashQuery};
 
-use crate::RestoreError;
-use crate::records::advances_start;
+use crate::{RestoreError, advances_start};
 
 /// The bytes of older segments that all brokers verify together, if each replica gets its own copy back.
 const TAIL_BYTES: i64 = 3 << 30;
