@@ -3,12 +3,13 @@
 //! Each deletion has a topic of its own, which is read after this episode and after all later ones. So its remote
 //! segments must also outlast the expiry of their trash entries.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use checker::coverage::Event;
 use checker::retention::TRASH_STAY_MIN;
 use model::{Offset, TrashCause};
-use private_rpc::diagnosis::TrashQuery;
+use private_rpc::diagnosis::{RestorePlan, TrashQuery};
 use private_rpc::operations::{PrivateOperation, RestoreRecords, RestoreTopic};
 use tokio::time::{Instant, timeout};
 
@@ -19,6 +20,7 @@ use crate::workload::record::partition;
 
 /// Time limit for one request, which may go to a node with a stuck disk.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(7);
+const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl OddNodeRun<'_> {
     /// Creates the topic of the next deletion, if the run has restores.
@@ -63,7 +65,8 @@ impl OddNodeRun<'_> {
         if !self.operator.wait_until(|this| this.topic_id(&name).is_none()).await {
             return Ok(false);
         }
-        self.restore(|query| RestoreTopic { query }, TrashQuery { target: name, ..query }, deadline).await
+        let query = TrashQuery { target: name, ..query };
+        Ok(self.restore(|query| RestoreTopic { query }, query, deadline).await?.is_some())
     }
 
     async fn undo_record_deletion(&mut self, query: TrashQuery, deadline: Instant) -> Result<bool, String> {
@@ -77,34 +80,66 @@ impl OddNodeRun<'_> {
             return Ok(false);
         }
         let query = TrashQuery { cause: TrashCause::RecordsDeleted.to_string(), ..query };
-        self.restore(|query| RestoreRecords { query }, query, deadline).await
+        match self.restore(|query| RestoreRecords { query }, query.clone(), deadline).await? {
+            Some(plan) if plan.partitions.iter().any(|it| it.skipped_offsets > 0) => {
+                Box::pin(self.restore_skipped(query, below, deadline)).await
+            }
+            plan => Ok(plan.is_some()),
+        }
     }
 
-    /// Returns whether the restore succeeded before `deadline`, when the entries may expire. Fails if every attempt was
-    /// rejected.
-    async fn restore<O: PrivateOperation>(
+    /// Follows the warning about records before `below` that were never uploaded, and cannot return in place. Both topics
+    /// together must serve every record.
+    async fn restore_skipped(
+        &mut self,
+        query: TrashQuery,
+        below: Offset,
+        deadline: Instant,
+    ) -> Result<bool, String> {
+        let (name, target) = (query.topic.clone(), format!("{}-skipped", query.topic));
+        let query = TrashQuery { target: target.clone(), ..query };
+        let plan = self.restore(|query| RestoreRecords { query }, query, deadline).await?;
+        let Some(start) = plan.and_then(|it| Some(it.partitions.first()?.start_offset)) else {
+            return Ok(false);
+        };
+        let offsets = self.topic(&name).history.borrow().unexpired_range(self.operator.now());
+        let mut read = BTreeSet::new();
+        for (topic, offsets) in [(target, Offset::new(start)..below), (name.clone(), offsets.clone())] {
+            read.extend(self.application.read(&(topic, 0), offsets, Instant::now() + READ_TIMEOUT).await.0);
+        }
+        let mut history = self.topic(&name).history.borrow_mut();
+        history.check_read(self.operator.now(), &offsets, &read).map_err(|it| format!("{name}: {it}"))?;
+        // The later reads know only one topic.
+        history.policy.record_rollback(self.operator.now());
+        Ok(true)
+    }
+
+    /// Returns the plan if the restore succeeded before `deadline`, when the entries may expire. It is empty if the
+    /// response was lost. Fails if every attempt was rejected.
+    async fn restore<O: PrivateOperation<Response = RestorePlan>>(
         &mut self,
         request: fn(TrashQuery) -> O,
         query: TrashQuery,
         deadline: Instant,
-    ) -> Result<bool, String> {
-        let restored = partition(&(query.topic.clone(), 0));
+    ) -> Result<Option<RestorePlan>, String> {
+        let target = if query.target.is_empty() { &query.topic } else { &query.target };
+        let restored = partition(&(target.clone(), 0));
         let (mut rejection, mut has_timed_out) = (None, false);
         self.operator.pause(0, 3_000).await;
         while Instant::now() + ATTEMPT_TIMEOUT < deadline {
             let attempt = Box::pin(self.operator.request_trash(request(query.clone())));
             let response = timeout(ATTEMPT_TIMEOUT, attempt).await.ok().flatten();
-            match response.map(|it| it.map(drop)) {
-                Some(Ok(())) => return Ok(true),
+            match response {
+                Some(Ok(plan)) => return Ok(Some(plan)),
                 Some(Err(error)) => rejection = Some(error),
                 None => has_timed_out = true,
             }
             self.operator.pause(200, 1_000).await;
             if self.operator.state(&restored).is_some_and(|state| state.restore().is_some()) {
-                return Ok(true);
+                return Ok(Some(RestorePlan::default()));
             }
         }
         let rejection = rejection.filter(|_| !has_timed_out);
-        rejection.map_or(Ok(false), |error| Err(format!("cannot restore {restored}: {error:?}")))
+        rejection.map_or(Ok(None), |error| Err(format!("cannot restore {restored}: {error:?}")))
     }
 }
