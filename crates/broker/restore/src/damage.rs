@@ -2,9 +2,9 @@
 
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
 
-use crate::{RestoreError, advances_start, by_partition, some_of};
+use crate::{RestoreError, advances_start, by_partition, first_offset, some_of};
 
-/// Rejects a plan that uses a damaged entry while it ignores another broker's copy. Returns a warning for any other that
+/// Rejects a plan that uses a damaged entry while it ignores another copy. Returns a warning for any other that
 /// uses one.
 pub(crate) fn check(
     plan: &RestorePlan,
@@ -17,7 +17,7 @@ pub(crate) fn check(
         let entries = &entries[&log.partition];
         for broker in log.holders.iter().filter(|it| is_damaged(log, **it, entries)) {
             affected.push(format!("{} (broker {broker})", log.partition));
-            let mut others = entries.iter().filter(|it| !log.holders.contains(&it.broker_id));
+            let mut others = entries.iter().filter(|it| it.is_remote || !log.holders.contains(&it.broker_id));
             ignores_copy |=
                 others.any(|it| log.start_offset < it.end_offset && it.start_offset < log.end_offset);
         }
@@ -31,20 +31,24 @@ pub(crate) fn check(
     Ok(Some(format!("These partitions return from a damaged copy: {}.", some_of(&affected))))
 }
 
-/// Reorders `candidates`, the best last, so that a damaged one yields to another broker's intact copy of its offsets.
+/// Reorders `candidates`, the best last, so that a damaged one yields to an intact copy of its offsets elsewhere.
 pub(crate) fn prefer_intact(
     candidates: &[RestoredPartition],
     entries: &[&TrashEntry],
 ) -> Vec<RestoredPartition> {
-    let is_intact = |it: &RestoredPartition| !is_damaged(it, it.holders[0], entries);
-    let intact = Vec::from_iter(candidates.iter().filter(|it| is_intact(it)));
+    let intact = Vec::from_iter(candidates.iter().filter(|it| is_intact(it, entries)));
     let has_substitute = |log: &RestoredPartition| {
-        let mut others = intact.iter().filter(|it| it.holders != log.holders);
-        others.any(|it| it.start_offset < log.end_offset && log.start_offset < it.end_offset)
+        let mut others = intact.iter().filter(|it| it.holders != log.holders || it.remote_start_offset >= 0);
+        others.any(|it| first_offset(it) < log.end_offset && log.start_offset < it.end_offset)
     };
     let mut sorted = candidates.to_vec();
-    sorted.sort_by_cached_key(|it| is_intact(it) || !has_substitute(it));
+    sorted.sort_by_cached_key(|it| is_intact(it, entries) || !has_substitute(it));
     sorted
+}
+
+/// Whether `log` uses no damaged one of the partition's `entries`.
+pub(crate) fn is_intact(log: &RestoredPartition, entries: &[&TrashEntry]) -> bool {
+    !log.holders.iter().any(|broker| is_damaged(log, *broker, entries))
 }
 
 /// Whether `broker` would restore `log` from a damaged one of the partition's `entries`.

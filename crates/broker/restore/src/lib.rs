@@ -100,6 +100,11 @@ pub enum RestoreError {
         "The brokers have {0} bytes left to verify, including broker {1}. Repeat this within a minute to continue."
     )]
     Unverified(i64, i32),
+    /// Records could expire during the rest of their verification.
+    #[error(
+        "Some records of '{0}' expire within two minutes, and are not verified yet. Keep them longer now (`kastle configs set --broker-defaults log.trash.retention.ms=...`), and try again. If you allow it (--allow-missing), they return from a copy that may be damaged."
+    )]
+    AboutToExpire(String),
     /// Some brokers could not apply the restore.
     #[error(
         "These brokers run an earlier release: {0}. Finish the upgrade first, or unregister a broker that will not return."
@@ -119,9 +124,11 @@ impl RestoreError {
                 ErrorCode::PolicyViolation
             }
             Self::Exists(_) => ErrorCode::TopicAlreadyExists,
-            Self::Damaged(..) | Self::Missing(..) | Self::RemoteMissing(..) | Self::StillInEffect(..) => {
-                ErrorCode::PolicyViolation
-            }
+            Self::AboutToExpire(_)
+            | Self::Damaged(..)
+            | Self::Missing(..)
+            | Self::RemoteMissing(..)
+            | Self::StillInEffect(..) => ErrorCode::PolicyViolation,
             Self::OpenTransaction(..) => ErrorCode::ConcurrentTransactions,
             Self::Unverified(..) => ErrorCode::OperationNotAttempted,
             Self::Outdated(_) => ErrorCode::UnsupportedVersion,
@@ -162,6 +169,11 @@ fn by_partition<'a>(entries: impl Iterator<Item = &'a TrashEntry>) -> BTreeMap<i
     let mut all: BTreeMap<i32, Vec<_>> = BTreeMap::new();
     entries.for_each(|entry| all.entry(entry.partition).or_default().push(entry));
     all
+}
+
+/// Returns the first restored offset, which may be in the remote storage.
+fn first_offset(plan: &RestoredPartition) -> i64 {
+    if plan.remote_start_offset < 0 { plan.start_offset } else { plan.remote_start_offset }
 }
 
 /// Lists the first few items.

@@ -10,8 +10,8 @@ use private_rpc::diagnosis::{
 };
 
 use crate::{
-    RestoreError, advances_start, by_partition, check_upgraded, damage, from_entry, some_of, tiered,
-    unused_name,
+    RestoreError, advances_start, by_partition, check_upgraded, damage, first_offset, from_entry, some_of,
+    tiered, unused_name,
 };
 
 /// The default name of the new topic ends with this.
@@ -44,9 +44,13 @@ pub fn plan_records(
                     entries.iter().filter(|it| !it.is_remote).chain(needed).copied().collect();
                 in_place(partition, &local, related(index), &listing.unreachable)
             };
+            // Without a gap, the remote storage has the records of a damaged entry.
+            let extend_tiered = |gap: Option<i64>| {
+                extend(gap).filter(|it| gap.is_some() || damage::is_intact(it, related(index)))
+            };
             let oldest = entries.iter().filter(|it| tiered::can_return(it)).min_by_key(|it| it.start_offset);
             let Some((plan, gaps)) =
-                oldest.and_then(|it| tiered::in_place(partition, it, &remote[index], extend))
+                oldest.and_then(|it| tiered::in_place(partition, it, &remote[index], extend_tiered))
             else {
                 return extend(None);
             };
@@ -284,7 +288,9 @@ fn into_new_topic(
         local.sort_by_key(|it| it.is_contiguous);
         let mut candidates: Vec<RestoredPartition> =
             local.into_iter().map(|it| with_earlier(it, related)).collect();
-        candidates.extend(tiered::copies(entries, &candidates));
+        let all = [&entries[..], related].concat();
+        let intact = Vec::from_iter(candidates.iter().filter(|it| damage::is_intact(it, &all)).cloned());
+        candidates.extend(tiered::copies(entries, &intact));
         // Earlier passes may have removed records from the segments of a compaction's entry, which its offsets do not show.
         let is_compacted = entries.iter().any(|it| it.cause == TrashCause::CompactionChanged.name());
         let content =
@@ -294,7 +300,7 @@ fn into_new_topic(
         let recency = |it: &RestoredPartition| is_whole.then_some((it.leader_epoch, it.end_offset));
         candidates
             .sort_by_key(|it| (recency(it), content(it), it.end_offset - first_offset(it), it.leader_epoch));
-        let candidates = damage::prefer_intact(&candidates, &[&entries[..], related].concat());
+        let candidates = damage::prefer_intact(&candidates, &all);
         let may_diverge = !is_whole
             && !is_compacted
             && !entries.iter().all(|it| advances_start(it) || tiered::can_return(it));
@@ -364,11 +370,6 @@ fn missing_markers(
             some_of(&affected)
         )
     })
-}
-
-/// Returns the first restored offset, which may be in the remote storage.
-fn first_offset(plan: &RestoredPartition) -> i64 {
-    if plan.remote_start_offset < 0 { plan.start_offset } else { plan.remote_start_offset }
 }
 
 /// Returns the selected entries. They have records, one topic ID and one kind of cause.

@@ -468,14 +468,44 @@ fn a_damaged_entry_is_not_used_unasked_while_another_broker_may_have_its_records
 
 #[test]
 fn a_verification_does_not_continue_until_its_entries_expire() {
-    let verification = TrashQuery { verified_ids: vec!["e0".to_owned()], ..query() };
-    let repeats = || Err(RestoreError::Unverified(5, 1));
-    for (bytes, expires_at, expected) in
-        [(0, 9, Ok(false)), (5, 9, Ok(true)), (5, -1, repeats()), (5, 999_000, repeats())]
-    {
+    for (bytes, expires_at, allows_missing, expected) in [
+        (0, 9, false, Ok(false)),
+        (5, 9, false, Err(RestoreError::AboutToExpire("t".to_owned()))),
+        (5, 9, true, Ok(true)),
+        (5, -1, false, Err(RestoreError::Unverified(5, 1))),
+        (5, 999_000, true, Err(RestoreError::Unverified(5, 1))),
+    ] {
+        let verification = TrashQuery { verified_ids: vec!["e0".to_owned()], allows_missing, ..query() };
         let mut listing = listing("1 topic-deleted 0 9 1", &[]);
         (listing.entries[0].unverified_bytes, listing.entries[0].expires_at) = (bytes, expires_at);
         let checked = crate::check_verified(&listing, &verification, model::Timestamp::new(0));
         assert_eq!(checked.map(|warning| warning.is_some()), expected);
+    }
+}
+
+#[test]
+fn a_damaged_local_entry_displaces_no_remote_records() {
+    for (local, target, expected) in [
+        ("1 followed-leader 5 9 0;2 records-deleted 5 9 0 short", "u", "u [1] remote 0, local 5..9!"),
+        ("2 records-deleted 0 5 0 short", "u", "u [2] remote 0, local 5..5!"),
+        (
+            "1 followed-leader 0 5 0 contiguous short;2 records-deleted 0 5 0 contiguous short",
+            "",
+            "t [2, 1] remote 0, local unchanged..5",
+        ),
+    ] {
+        let listing = listing(&format!("2 records-deleted 0 5 0 remote contiguous;{local}"), &[]);
+        let query = TrashQuery { target: target.to_owned(), ..query() };
+        assert_eq!(describe(plan_records(&image(&[7], true), &listing, &query)), expected);
+    }
+}
+
+#[test]
+fn the_damaged_copy_of_a_deleted_topic_truncates_no_remote_records() {
+    for (local, expected) in
+        [("0 5", "t [1] remote 0, local 5..5!"), ("0 9", "Damaged"), ("5 9", "t [2] remote 0, local 5..9!")]
+    {
+        let listing = listing(&format!("3 topic-deleted 0 5 1 remote;2 topic-deleted {local} 1 short"), &[]);
+        assert_eq!(describe(plan_topic(&deleted_tiered_topic(), &listing, &query())), expected);
     }
 }

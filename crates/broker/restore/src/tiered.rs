@@ -32,9 +32,9 @@ pub(crate) fn folder_problem(local: &RestoredPartition, remote: Option<&TrashEnt
 /// Adds the `remote` segments to the plan for a partition of a deleted topic.
 ///
 /// A leader hides remote records that its log does not reach. So without a local copy that does, the partition starts
-/// empty at their end, on the first replica for which `is_reachable` holds.
+/// empty at their end, on the first replica for which `is_reachable` holds. They also replace a damaged copy that ends there.
 pub(crate) fn continue_topic(
-    plan: RestoredPartition,
+    (plan, is_damaged): (RestoredPartition, bool),
     remote: &TrashEntry,
     partition: &DeletedPartition,
     is_reachable: impl Fn(i32) -> bool,
@@ -46,7 +46,8 @@ pub(crate) fn continue_topic(
         let needs_holder = remote.has_gap && plan.holders.is_empty();
         return if needs_holder { RestoredPartition { holders: vec![leader], ..plan } } else { plan };
     }
-    if plan.end_offset >= remote.end_offset || plan.leader_epoch > remote.leader_epoch {
+    let is_replaced = is_damaged && !remote.has_gap && plan.end_offset == remote.end_offset;
+    if (plan.end_offset >= remote.end_offset && !is_replaced) || plan.leader_epoch > remote.leader_epoch {
         if folder_problem(&plan, Some(remote)).is_some() {
             return plan;
         }

@@ -3,7 +3,7 @@
 //! Each partition starts from its most advanced copy. If no reachable broker has one that was in the ISR or the ELR,
 //! the partition stays offline until such a broker returns, as it would without the deletion.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::Image;
 use model::{TrashCause, is_planted};
@@ -32,7 +32,8 @@ pub fn plan_topic(
     for (index, partition) in (0..).zip(&deleted.partitions) {
         let copies = ranked(copies.remove(&index).unwrap_or_default(), partition);
         let local = planner.plan_local(index, partition, &copies);
-        partitions.push(planner.add_remote(local, partition, remote.get(&index).copied()));
+        let is_damaged = copies.first().is_some_and(|it| it.lacks_records);
+        partitions.push(planner.add_remote((local, is_damaged), partition, remote.get(&index).copied()));
     }
     planner.check()?;
     Ok(RestorePlan {
@@ -58,8 +59,8 @@ struct TopicPlanner<'a> {
 struct Findings {
     offline: Vec<String>,
     incomplete: Vec<i32>,
-    /// Their best copy is damaged, and a shorter one that is not would be truncated to match it.
-    damaged: Vec<i32>,
+    /// Their best copy is damaged, and a shorter intact one, local or remote, would be truncated to match it.
+    damaged: BTreeSet<i32>,
     open: Vec<i32>,
     unknown_outcome: Vec<i32>,
     missing: Vec<i32>,
@@ -124,7 +125,7 @@ impl TopicPlanner<'_> {
     /// Adds the `remote` segments to a partition's plan. They are `None` if the folder cannot be read.
     fn add_remote(
         &mut self,
-        local: RestoredPartition,
+        (local, is_damaged): (RestoredPartition, bool),
         partition: &DeletedPartition,
         remote: Option<&TrashEntry>,
     ) -> RestoredPartition {
@@ -140,7 +141,12 @@ impl TopicPlanner<'_> {
         }
         let local = RestoredPartition { accepts_gap: self.query.allows_missing, ..local };
         let Some(remote) = remote else { return local };
-        tiered::continue_topic(local, remote, partition, |node| !self.listing.unreachable.contains(&node))
+        let is_reachable = |node| !self.listing.unreachable.contains(&node);
+        let plan = tiered::continue_topic((local, is_damaged), remote, partition, is_reachable);
+        let overlaps_remote =
+            !plan.entry_id.is_empty() && plan.start_offset.max(remote.start_offset) < remote.end_offset;
+        self.findings.damaged.extend((is_damaged && overlaps_remote).then_some(plan.partition));
+        plan
     }
 
     fn unreachable(&self, brokers: &[i32]) -> Vec<i32> {
@@ -160,7 +166,7 @@ impl TopicPlanner<'_> {
             return Err(RestoreError::Missing(name, some_of(&findings.missing)));
         }
         if !findings.damaged.is_empty() && !self.query.allows_missing {
-            return Err(RestoreError::Damaged(name, some_of(&findings.damaged)));
+            return Err(RestoreError::Damaged(name, some_of(&Vec::from_iter(&findings.damaged))));
         }
         if !findings.unknown_outcome.is_empty() && !self.query.allows_missing {
             return Err(RestoreError::UnknownOutcome(name, some_of(&findings.unknown_outcome)));

@@ -42,8 +42,8 @@ pub fn verification_query(image: &Image, listing: &TrashListing, plan: &RestoreP
     TrashQuery { topic: plan.topic.clone(), verified_ids, verified_bytes, ..TrashQuery::default() }
 }
 
-/// Fails if `listing` has not completed the `verification`. Returns a warning instead if the records could expire before
-/// another request does.
+/// Fails if `listing` has not completed the `verification`. If the records could expire before another request does, the
+/// user has to keep them longer, or to accept a warning.
 pub fn check_verified(
     listing: &TrashListing,
     verification: &TrashQuery,
@@ -56,6 +56,9 @@ pub fn check_verified(
         .iter()
         .filter(|it| (it.is_remote && it.cause != TrashCause::Expired.name()) || ids.contains(&it.id));
     if needed.any(|it| (0..now.get() + EXPIRY_MARGIN_MS).contains(&it.expires_at)) {
+        if !verification.allows_missing {
+            return Err(RestoreError::AboutToExpire(verification.topic.clone()));
+        }
         return Ok(Some(
             "The copies were only partly verified, because some were about to expire.".to_owned(),
         ));

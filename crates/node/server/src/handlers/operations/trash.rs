@@ -238,12 +238,15 @@ impl<'a> Cluster<'a> {
     ) -> Result<RestorePlan, Rejection> {
         let planner: Planner = if is_topic { restore::plan_topic } else { restore::plan_records };
         let listing = self.list_for_plan(is_topic, query).await?;
-        let plan = self.plan(ctx, planner, listing.clone(), query).await?;
+        // An entry that was corrupt at its last verification may have been repaired.
+        let lenient = TrashQuery { allows_missing: true, ..query.clone() };
+        let plan = self.plan(ctx, planner, listing.clone(), &lenient).await?;
         let verification = restore::verification_query(&self.context.published.get().image, &listing, &plan);
         if verification.verified_ids.is_empty() {
-            return Ok(plan);
+            return self.plan(ctx, planner, listing, query).await;
         }
-        let verification = TrashQuery { is_dry_run: query.is_dry_run, ..verification };
+        let verification =
+            TrashQuery { is_dry_run: query.is_dry_run, allows_missing: query.allows_missing, ..verification };
         let listing = self.list(&verification).await;
         let verified = restore::check_verified(&listing, &verification, self.context.clock.agreed().presumed);
         let warning = verified.map_err(|error| (error.code(), error.to_string()))?;
