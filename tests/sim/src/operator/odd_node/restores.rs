@@ -81,7 +81,7 @@ impl OddNodeRun<'_> {
         }
         let query = TrashQuery { cause: TrashCause::RecordsDeleted.to_string(), ..query };
         match self.restore(|query| RestoreRecords { query }, query.clone(), deadline).await? {
-            Some(plan) if plan.partitions.iter().any(|it| it.skipped_offsets > 0) => {
+            Some(plan) if plan.warnings.iter().any(|it| it.starts_with("Consumers will skip")) => {
                 Box::pin(self.restore_skipped(query, below, deadline)).await
             }
             plan => Ok(plan.is_some()),
