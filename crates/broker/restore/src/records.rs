@@ -9,7 +9,10 @@ use private_rpc::diagnosis::{
     RESTORE_REPLICATION_FACTOR, RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery,
 };
 
-use crate::{RestoreError, check_upgraded, from_entry, some_of, tiered, unused_name};
+use crate::{
+    RestoreError, advances_start, by_partition, check_upgraded, damage, first_offset, from_entry, some_of,
+    tiered, unused_name,
+};
 
 /// The default name of the new topic ends with this.
 const TARGET_SUFFIX: &str = "-restored";
@@ -41,9 +44,13 @@ pub fn plan_records(
                     entries.iter().filter(|it| !it.is_remote).chain(needed).copied().collect();
                 in_place(partition, &local, related(index), &listing.unreachable)
             };
+            // Without a gap, the remote storage has the records of a damaged entry.
+            let extend_tiered = |gap: Option<i64>| {
+                extend(gap).filter(|it| gap.is_some() || damage::is_intact(it, related(index)))
+            };
             let oldest = entries.iter().filter(|it| tiered::can_return(it)).min_by_key(|it| it.start_offset);
             let Some((plan, gaps)) =
-                oldest.and_then(|it| tiered::in_place(partition, it, &remote[index], extend))
+                oldest.and_then(|it| tiered::in_place(partition, it, &remote[index], extend_tiered))
             else {
                 return extend(None);
             };
@@ -60,12 +67,12 @@ pub fn plan_records(
             return Err(RestoreError::StillInEffect(plan.topic, active.broker_id, active.detail.clone()));
         }
         plan.warnings.extend(in_place_warnings(&left_out, &skipped));
-        plan.warnings.extend(damage_warning(&plan, listing));
+        plan.warnings.extend(damage::check(&plan, listing, query)?);
         plan.warnings.extend(other_cause_warnings(&plan, listing, &selected));
         return Ok(RestorePlan { target: plan.topic.clone(), is_in_place: true, ..plan });
     }
     let mut plan = into_new_topic(image, plan, query, &selected, &local)?;
-    plan.warnings.extend(damage_warning(&plan, listing));
+    plan.warnings.extend(damage::check(&plan, listing, query)?);
     let warning = missing_markers(image, &plan, &selected);
     plan.warnings.extend(warning);
     let incomplete = deleted_topic_warnings(image, &plan, listing);
@@ -93,32 +100,6 @@ fn in_place_warnings(left_out: &[i32], skipped: &[String]) -> Vec<String> {
         ));
     }
     warnings
-}
-
-/// Returns a warning if the plan uses damaged entries.
-fn damage_warning(plan: &RestorePlan, listing: &TrashListing) -> Option<String> {
-    let entries = by_partition(listing.entries.iter().filter(|it| it.topic_id == plan.topic_id));
-    let mut affected = Vec::new();
-    for log in &plan.partitions {
-        let damaged = log.holders.iter().filter(|it| is_damaged(log, **it, &entries[&log.partition]));
-        affected.extend(damaged.map(|broker| format!("{} (broker {broker})", log.partition)));
-    }
-    (!affected.is_empty()).then(|| {
-        format!(
-            "These partitions return from a damaged copy: {}. `kastle trash list --entries` shows any others.",
-            some_of(&affected)
-        )
-    })
-}
-
-/// Whether `broker` would restore `log` from a damaged one of the partition's `entries`.
-fn is_damaged(log: &RestoredPartition, broker: i32, entries: &[&TrashEntry]) -> bool {
-    if let Some(only) = entries.iter().find(|it| it.id == log.entry_id && !advances_start(it)) {
-        return only.lacks_records;
-    }
-    let mut damaged = entries.iter().filter(|it| it.lacks_records && it.broker_id == broker);
-    damaged
-        .any(|it| advances_start(it) && log.start_offset < it.end_offset && it.start_offset < log.end_offset)
 }
 
 /// Returns warnings for the entries of unselected causes that may have records which the plan lacks.
@@ -307,7 +288,9 @@ fn into_new_topic(
         local.sort_by_key(|it| it.is_contiguous);
         let mut candidates: Vec<RestoredPartition> =
             local.into_iter().map(|it| with_earlier(it, related)).collect();
-        candidates.extend(tiered::copies(entries, &candidates));
+        let all = [&entries[..], related].concat();
+        let intact = Vec::from_iter(candidates.iter().filter(|it| damage::is_intact(it, &all)).cloned());
+        candidates.extend(tiered::copies(entries, &intact));
         // Earlier passes may have removed records from the segments of a compaction's entry, which its offsets do not show.
         let is_compacted = entries.iter().any(|it| it.cause == TrashCause::CompactionChanged.name());
         let content =
@@ -317,7 +300,7 @@ fn into_new_topic(
         let recency = |it: &RestoredPartition| is_whole.then_some((it.leader_epoch, it.end_offset));
         candidates
             .sort_by_key(|it| (recency(it), content(it), it.end_offset - first_offset(it), it.leader_epoch));
-        let candidates = prefer_intact(&candidates, &[&entries[..], related].concat());
+        let candidates = damage::prefer_intact(&candidates, &all);
         let may_diverge = !is_whole
             && !is_compacted
             && !entries.iter().all(|it| advances_start(it) || tiered::can_return(it));
@@ -352,19 +335,6 @@ fn into_new_topic(
         )
     }));
     Ok(plan)
-}
-
-/// Reorders `candidates`, the best last, so that a damaged one yields to another broker's intact copy of its offsets.
-fn prefer_intact(candidates: &[RestoredPartition], entries: &[&TrashEntry]) -> Vec<RestoredPartition> {
-    let is_intact = |it: &RestoredPartition| !is_damaged(it, it.holders[0], entries);
-    let intact = Vec::from_iter(candidates.iter().filter(|it| is_intact(it)));
-    let has_substitute = |log: &RestoredPartition| {
-        let mut others = intact.iter().filter(|it| it.holders != log.holders);
-        others.any(|it| it.start_offset < log.end_offset && log.start_offset < it.end_offset)
-    };
-    let mut sorted = candidates.to_vec();
-    sorted.sort_by_cached_key(|it| is_intact(it) || !has_substitute(it));
-    sorted
 }
 
 /// Whether `log` has the offsets of `other`, and the same history. Only an equal leader epoch shows that for entries
@@ -402,11 +372,6 @@ fn missing_markers(
     })
 }
 
-/// Returns the first restored offset, which may be in the remote storage.
-fn first_offset(plan: &RestoredPartition) -> i64 {
-    if plan.remote_start_offset < 0 { plan.start_offset } else { plan.remote_start_offset }
-}
-
 /// Returns the selected entries. They have records, one topic ID and one kind of cause.
 fn select<'a>(
     image: &Image,
@@ -431,7 +396,10 @@ fn select<'a>(
     let name = query.topic.clone();
     if entries.is_empty() {
         return Err(if whole.is_empty() {
-            RestoreError::NoEntry(name)
+            RestoreError::NoEntry(
+                name,
+                unreachable_warning(listing).map(|it| format!(" {it}")).unwrap_or_default(),
+            )
         } else {
             RestoreError::WholeTopic(name)
         });
@@ -478,11 +446,14 @@ fn in_place(
             .filter(is_usable)
             .any(|it| it.broker_id == *node && it.lacks_records && it.end_offset > start)
     };
-    if holders.iter().filter(|it| !is_corrupt(it)).count() >= partition.restore_holders_min() {
+    // An ISR member may lead at any time.
+    if !holders.iter().all(is_corrupt) {
         holders.retain(|it| !is_corrupt(it));
+        if holders.len() + unknown < partition.restore_holders_min() {
+            return None;
+        }
     }
-    holders
-        .sort_by_key(|node| (is_corrupt(node), partition.leader.is_none_or(|leader| leader.get() != *node)));
+    holders.sort_by_key(|node| partition.leader.is_none_or(|leader| leader.get() != *node));
     let leader = *holders.first()?;
     let own =
         || all.iter().filter(move |it| it.broker_id == leader && it.is_contiguous && it.end_offset > start);
@@ -507,14 +478,4 @@ fn with_earlier(entry: &TrashEntry, all: &[&TrashEntry]) -> RestoredPartition {
         (plan.start_offset, plan.bytes) = (earlier.start_offset, plan.bytes + earlier.bytes);
     }
     plan
-}
-
-pub(crate) fn advances_start(entry: &TrashEntry) -> bool {
-    !entry.is_remote && TrashCause::from_name(&entry.cause).is_some_and(TrashCause::advances_start)
-}
-
-fn by_partition<'a>(entries: impl Iterator<Item = &'a TrashEntry>) -> BTreeMap<i32, Vec<&'a TrashEntry>> {
-    let mut all: BTreeMap<i32, Vec<_>> = BTreeMap::new();
-    entries.for_each(|entry| all.entry(entry.partition).or_default().push(entry));
-    all
 }

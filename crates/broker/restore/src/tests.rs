@@ -110,6 +110,7 @@ fn a_deleted_topic_starts_from_its_best_copy_or_waits_for_it() {
     check("1 topic-deleted 0 5 1 open", &[2], false, "t [1] 0..5!");
     check("1 topic-deleted 0 5 1 short", &[2], false, "t [2] -1..-1!");
     check("1 topic-deleted 0 5 1 short open", &[], false, "UnknownOutcome");
+    check("1 topic-deleted 0 9 1 short;3 topic-deleted 0 2 1", &[], true, "t [1, 3] 0..9!");
     check("", &[3], true, "t [3] -1..-1!");
     check("1 truncated 3 5 1", &[], false, "Missing");
     check("", &[], true, "t [] 0..0!");
@@ -147,7 +148,7 @@ fn records_return_in_place_as_far_as_most_of_the_isr_has_them() {
     check(
         "1 followed-leader 0 9 0 contiguous;2 records-deleted 0 9 0 contiguous short",
         query(),
-        "t [1, 2] 0..9!",
+        "t-restored [1] 0..9",
     );
     check(all, TrashQuery { since: 2, ..query() }, "t [2, 1] 4..9");
     check(all, TrashQuery { target: "u".to_owned(), entry_id: "e2".to_owned(), ..query() }, "u [2] 0..9");
@@ -338,7 +339,7 @@ fn an_intact_copy_is_preferred_to_a_damaged_one() {
     for (entries, expected) in [
         ("1 topic-deleted 0 9 1 short;2 topic-deleted 0 8 1", "t [2, 1] 0..8"),
         ("1 topic-deleted 0 9 1 short;3 topic-deleted 0 9 1", "t [3, 1] 0..9!"),
-        ("1 topic-deleted 0 9 1 short;3 topic-deleted 0 2 1", "t [1, 3] 0..9!"),
+        ("1 topic-deleted 0 9 1 short;3 topic-deleted 0 2 1", "Damaged"),
     ] {
         assert_eq!(describe(plan_topic(&image(&[7], false), &listing(entries, &[]), &query())), expected);
     }
@@ -444,4 +445,67 @@ fn a_new_topic_from_a_contiguous_entry_has_a_warning_if_transactions_are_used() 
     let record: MetadataRecord = TopicRecord { name, topic_id: Uuid::from_u128(9), origin: None }.into();
     image.replay(Offset::ZERO, &record, &mut MetadataDelta::default()).expect("valid");
     assert_eq!(describe(plan_records(&image, &listing, &query)), "u [1] 0..5!");
+}
+
+#[test]
+fn a_damaged_entry_is_not_used_unasked_while_another_broker_may_have_its_records() {
+    let (one, both) = ("1 truncated 0 9 1 short", "1 truncated 0 9 1 short;2 truncated 0 9 1 short");
+    for (entries, unreachable, allows_missing, expected) in [
+        (one, vec![], false, "t-restored [1] 0..9!"),
+        (one, vec![2], false, "Damaged"),
+        (both, vec![], false, "Damaged"),
+        (both, vec![], true, "t-restored [2] 0..9!"),
+    ] {
+        let query = TrashQuery { allows_missing, ..query() };
+        assert_eq!(
+            describe(plan_records(&image(&[7], true), &listing(entries, &unreachable), &query)),
+            expected
+        );
+    }
+    let error = plan_records(&image(&[7], true), &listing("", &[2]), &query()).expect_err("no entry");
+    assert!(error.to_string().ends_with("may have more records: 2."), "{error}");
+}
+
+#[test]
+fn a_verification_does_not_continue_until_its_entries_expire() {
+    for (bytes, expires_at, allows_missing, expected) in [
+        (0, 9, false, Ok(false)),
+        (5, 9, false, Err(RestoreError::AboutToExpire("t".to_owned()))),
+        (5, 9, true, Ok(true)),
+        (5, -1, false, Err(RestoreError::Unverified(5, 1))),
+        (5, 999_000, true, Err(RestoreError::Unverified(5, 1))),
+    ] {
+        let verification = TrashQuery { verified_ids: vec!["e0".to_owned()], allows_missing, ..query() };
+        let mut listing = listing("1 topic-deleted 0 9 1", &[]);
+        (listing.entries[0].unverified_bytes, listing.entries[0].expires_at) = (bytes, expires_at);
+        let checked = crate::check_verified(&listing, &verification, model::Timestamp::new(0));
+        assert_eq!(checked.map(|warning| warning.is_some()), expected);
+    }
+}
+
+#[test]
+fn a_damaged_local_entry_displaces_no_remote_records() {
+    for (local, target, expected) in [
+        ("1 followed-leader 5 9 0;2 records-deleted 5 9 0 short", "u", "u [1] remote 0, local 5..9!"),
+        ("2 records-deleted 0 5 0 short", "u", "u [2] remote 0, local 5..5!"),
+        (
+            "1 followed-leader 0 5 0 contiguous short;2 records-deleted 0 5 0 contiguous short",
+            "",
+            "t [2, 1] remote 0, local unchanged..5",
+        ),
+    ] {
+        let listing = listing(&format!("2 records-deleted 0 5 0 remote contiguous;{local}"), &[]);
+        let query = TrashQuery { target: target.to_owned(), ..query() };
+        assert_eq!(describe(plan_records(&image(&[7], true), &listing, &query)), expected);
+    }
+}
+
+#[test]
+fn the_damaged_copy_of_a_deleted_topic_truncates_no_remote_records() {
+    for (local, expected) in
+        [("0 5", "t [1] remote 0, local 5..5!"), ("0 9", "Damaged"), ("5 9", "t [2] remote 0, local 5..9!")]
+    {
+        let listing = listing(&format!("3 topic-deleted 0 5 1 remote;2 topic-deleted {local} 1 short"), &[]);
+        assert_eq!(describe(plan_topic(&deleted_tiered_topic(), &listing, &query())), expected);
+    }
 }
