@@ -170,7 +170,7 @@ impl Trash {
         }
     }
 
-    /// Turns the entry of a whole log into a stray log, which is reported and does not expire.
+    /// Turns an entry into a stray log, which is reported and does not expire.
     pub fn hold_as_stray(&self, entry: &Entry, detail: &str) {
         if let Some(entry) = self.lock().get_mut(&entry.key()) {
             (entry.reason, entry.is_held) = (Reason::new(TrashCause::Stray, detail), true);

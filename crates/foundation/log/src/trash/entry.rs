@@ -1,6 +1,7 @@
 //! A trash entry, and the text file in its directory that describes it.
 //!
 //! The file names its directory. It is therefore ignored in a log that an operator has renamed into service and back.
+//! It has its fields twice, each time with a checksum, because the segments do not show which records were deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -190,17 +191,12 @@ impl Entry {
         ];
         let lines: String = fields.into_iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         let crc = crc32c::crc32c(lines.trim_end_matches('\n').as_bytes());
-        format!("{lines}crc={crc}\n") + LAST_LINE + if self.is_synced { SYNCED_LINE } else { "" }
+        format!("{lines}crc={crc}\n{LAST_LINE}").repeat(2) + if self.is_synced { SYNCED_LINE } else { "" }
     }
 
     fn parse(text: &str, dir: &Path) -> Option<Self> {
-        let (lines, rest) = text.split_once(&format!("\n{LAST_LINE}"))?;
-        // Release 0.4 stores no checksum.
-        if let Some((covered, crc)) = lines.rsplit_once("\ncrc=")
-            && crc.parse() != Ok(crc32c::crc32c(covered.as_bytes()))
-        {
-            return None;
-        }
+        let lines = intact_fields(text)?;
+        let is_synced = text.contains(&format!("\n{SYNCED_LINE}"));
         let fields: BTreeMap<&str, &str> = lines.lines().filter_map(|line| line.split_once('=')).collect();
         let text = |key: &str| fields.get(key).copied();
         let number = |key: &str| text(key)?.parse::<i64>().ok();
@@ -245,9 +241,22 @@ impl Entry {
             high_watermark: offset("high_watermark")?,
             has_open_transactions: text("open_transactions")?.parse().ok()?,
             recovery_point: offset("recovery_point")?,
-            is_synced: rest.contains(SYNCED_LINE),
+            is_synced,
             uncommitted: Some(text("uncommitted_producers")?).filter(|it| *it != UNKNOWN).map(ids),
             outcomes: text("outcomes").unwrap_or_default().split(',').filter_map(outcome).collect(),
         })
     }
+}
+
+/// Returns the first copy of the fields that matches its checksum.
+fn intact_fields(text: &str) -> Option<&str> {
+    if !text.contains("\ncrc=") {
+        // Release 0.4 stores one copy, without a checksum.
+        return Some(text.split_once(&format!("\n{LAST_LINE}"))?.0);
+    }
+    let mut copies = [0].into_iter().chain(text.rfind("directory=")).map(|start| &text[start..]);
+    copies.find_map(|copy| {
+        let (lines, rest) = copy.split_once("\ncrc=")?;
+        (rest.lines().next()?.parse() == Ok(crc32c::crc32c(lines.as_bytes()))).then_some(lines)
+    })
 }

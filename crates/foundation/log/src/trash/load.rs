@@ -79,7 +79,8 @@ impl Trash {
         }
         let entry = match stored {
             Some(mut entry) => {
-                if !entry.is_synced {
+                // The last records of an entry that advanced the log start offset may be in the log.
+                if !entry.is_synced && !entry.reason.cause.advances_start() {
                     let synced = entry.recovery_point;
                     self.measure_end(dir, &mut entry, synced);
                 }

@@ -1,9 +1,11 @@
 //! Tests the verification of entries.
 
-use disk::Disk;
+use disk::{Disk, MemDisk};
 use model::{Offset, TrashCause};
 
-use super::{because, last_entry, open_at, open_trash, partition, read, write_log};
+use super::{
+    DIR, append, because, last_entry, log_with_trash, open_at, open_trash, partition, read, write_log,
+};
 use crate::ClosedLog;
 use crate::dirs::log_dir::TRASH_ENTRY_FILE;
 use crate::segment::file_name;
@@ -39,7 +41,7 @@ fn a_changed_byte_is_found_in_the_requested_part_and_after_the_recovery_point() 
 }
 
 #[test]
-fn an_entry_with_a_changed_description_is_held_with_the_offsets_of_its_segments() {
+fn an_entry_without_an_intact_description_is_held_with_the_offsets_of_its_segments() {
     let disk = write_log(|_| ());
     let (log, trash) = open_at(&disk, 0).expect("no fault");
     let log = ClosedLog::Open(Box::new(log), Offset::new(6));
@@ -49,4 +51,50 @@ fn an_entry_with_a_changed_description_is_held_with_the_offsets_of_its_segments(
     disk::write_atomically(&disk, &file, text.as_bytes()).expect("no fault");
     let entry = last_entry(&open_trash(&disk));
     assert_eq!((entry.reason.cause, entry.start.get(), entry.end.get()), (TrashCause::Stray, 0, 6));
+}
+
+#[test]
+fn a_changed_byte_in_the_description_changes_no_entry() {
+    let disk = write_log(|_| ());
+    let (mut log, trash) = open_at(&disk, 0).expect("no fault");
+    log.advance_start_offset(Offset::new(3), &because(TrashCause::RecordsDeleted)).expect("no fault");
+    let file = last_entry(&trash).path.join(TRASH_ENTRY_FILE);
+    for position in 0..disk.file_len(&file).expect("it exists") {
+        let damaged = disk.deep_copy();
+        damaged.flip(&file, position, 0x01).expect("no fault");
+        let entry = last_entry(&open_trash(&damaged));
+        let found = (entry.reason.cause, entry.start.get(), entry.end.get(), entry.topic_id);
+        assert_eq!(found, (TrashCause::RecordsDeleted, 0, 3, log.topic_id()), "byte {position}");
+    }
+}
+
+#[test]
+fn a_log_with_an_invalid_topic_id_is_corrupt() {
+    let disk = write_log(|_| ());
+    let (log, trash) = open_at(&disk, 0).expect("no fault");
+    let log = ClosedLog::Open(Box::new(log), Offset::new(6));
+    trash.dispose_log(&partition("t"), log, &because(TrashCause::TopicDeleted)).expect("no fault");
+    assert!(!is_corrupt(&trash, 0));
+    disk.flip(&last_entry(&trash).path.join(crate::partition_metadata::FILE_NAME), 25, 0x80)
+        .expect("no fault");
+    assert!(is_corrupt(&trash, 0));
+}
+
+#[test]
+fn a_verification_takes_short_steps_and_follows_a_segment_that_leaves_the_log() {
+    let (mut log, trash) = log_with_trash(&MemDisk::new(), 69 * 400);
+    (0..500).for_each(|_| append(&mut log, 1, 0).expect("no fault"));
+    let deleted = because(TrashCause::RecordsDeleted);
+    log.advance_start_offset(Offset::new(300), &deleted).expect("no fault");
+    let mut verification = Verification::new(last_entry(&trash), Some(DIR.into()), u64::MAX);
+    // The first step lists the segments.
+    (0..2).for_each(|_| trash.verify_next(&mut verification).expect("no fault"));
+    assert!(verification.remaining_bytes() > 0);
+
+    log.advance_start_offset(Offset::new(450), &deleted).expect("no fault");
+    log.delete_segments_below_start().expect("no fault");
+    while verification.remaining_bytes() > 0 {
+        trash.verify_next(&mut verification).expect("no fault");
+    }
+    assert_eq!(trash.entries(|it| it.start == Offset::ZERO)[0].is_corrupt, Some(false));
 }
