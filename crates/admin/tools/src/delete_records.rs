@@ -182,15 +182,19 @@ fn report(deletions: &Deletions, estimate: Option<&Estimate>, arguments: &Argume
     arguments.change.note_dry_run();
     let failed = || deletions.iter().filter_map(|(name, it)| Some((name, it.error?)));
     let Some((_, code)) = failed().next() else { return Ok(()) };
-    let message = match code {
+    let action = format!("{ACTION} of {}", summary(failed().map(|(name, _)| name)));
+    Err(Resource::Cluster.error(&action, code, unconfirmed_message(code)).into())
+}
+
+/// Explains an error that does not show whether the records were deleted.
+fn unconfirmed_message(code: ErrorCode) -> Option<&'static str> {
+    match code {
         ErrorCode::RequestTimedOut => {
             Some("a replica has not confirmed the deletion, which may still take effect")
         }
         _ if code.is_retriable() => Some("no leader has confirmed the deletion, which may still take effect"),
         _ => None,
-    };
-    let action = format!("{ACTION} of {}", summary(failed().map(|(name, _)| name)));
-    Err(Resource::Cluster.error(&action, code, message).into())
+    }
 }
 
 /// Rejects the future, which a mistyped year would be.
@@ -204,5 +208,16 @@ fn parse_age(text: &str) -> Result<i64, String> {
     match text.contains(char::is_alphabetic) {
         true => units::parse_millis(text),
         false => Err("expected a duration with a unit, such as 500ms, 12h or 7d".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ErrorCode, unconfirmed_message};
+
+    #[test]
+    fn only_a_rejection_is_reported_as_final() {
+        let codes = [ErrorCode::RequestTimedOut, ErrorCode::NotLeaderOrFollower, ErrorCode::PolicyViolation];
+        assert_eq!(codes.map(|code| unconfirmed_message(code).is_some()), [true, true, false]);
     }
 }
