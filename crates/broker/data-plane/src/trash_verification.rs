@@ -58,6 +58,6 @@ pub(crate) fn run(plane: &PlaneState, query: &TrashQuery) -> BTreeMap<String, u6
 fn start(plane: &PlaneState, mut entry: log::trash::Entry, tail_bytes: i64) -> Verification {
     let (topic, index) = (entry.topic_id.unwrap_or_default(), entry.partition.partition);
     let entries = entries_of(plane, &[(entry.partition.topic.as_str(), topic)], index);
-    let live = live_dir(plane, (topic, index), &mut entry, &entries);
+    let live = live_dir(plane, (topic, index), &mut entry, &entries).filter(|_| entry.precedes_log());
     Verification::new(entry, live, tail_bytes.unsigned_abs())
 }

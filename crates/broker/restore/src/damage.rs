@@ -2,7 +2,7 @@
 
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
 
-use crate::{RestoreError, advances_start, by_partition, first_offset, some_of};
+use crate::{RestoreError, advances_start, by_partition, first_offset, overlaps, some_of};
 
 /// Rejects a plan that uses a damaged entry while it ignores another copy. Returns a warning for any other that
 /// uses one.
@@ -18,8 +18,7 @@ pub(crate) fn check(
         for broker in log.holders.iter().filter(|it| is_damaged(log, **it, entries)) {
             affected.push(format!("{} (broker {broker})", log.partition));
             let mut others = entries.iter().filter(|it| it.is_remote || !log.holders.contains(&it.broker_id));
-            ignores_copy |=
-                others.any(|it| log.start_offset < it.end_offset && it.start_offset < log.end_offset);
+            ignores_copy |= others.any(|it| overlaps(log, it));
         }
     }
     if affected.is_empty() {
@@ -57,6 +56,5 @@ fn is_damaged(log: &RestoredPartition, broker: i32, entries: &[&TrashEntry]) -> 
         return only.lacks_records;
     }
     let mut damaged = entries.iter().filter(|it| it.lacks_records && it.broker_id == broker);
-    damaged
-        .any(|it| advances_start(it) && log.start_offset < it.end_offset && it.start_offset < log.end_offset)
+    damaged.any(|it| advances_start(it) && overlaps(log, it))
 }

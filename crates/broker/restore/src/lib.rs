@@ -13,12 +13,12 @@ mod verification;
 use std::collections::BTreeMap;
 
 use metadata::Image;
-use model::{ErrorCode, TrashCause};
+use model::{ErrorCode, TopicId, TrashCause};
 use private_rpc::diagnosis::{RestoredPartition, TrashEntry};
 
 pub use records::{plan_copy, plan_records};
 pub use topic::plan_topic;
-pub use verification::{check_verified, verification_query};
+pub use verification::{check_verified, is_covered, verification_query};
 
 /// The number of items that a message names.
 const NAMED_MAX: usize = 10;
@@ -163,6 +163,18 @@ fn from_entry(entry: &TrashEntry) -> RestoredPartition {
 
 fn advances_start(entry: &TrashEntry) -> bool {
     !entry.is_remote && TrashCause::from_name(&entry.cause).is_some_and(TrashCause::advances_start)
+}
+
+/// Whether `entry` has some of the offsets of the local `log`.
+fn overlaps(log: &RestoredPartition, entry: &TrashEntry) -> bool {
+    log.start_offset < entry.end_offset && entry.start_offset < log.end_offset
+}
+
+/// Whether `entry` is a local log of the deleted `topic`. A broker that missed an earlier restore has its predecessor's.
+fn is_copy_of(image: &Image, topic: TopicId, entry: &TrashEntry) -> bool {
+    image.last_successor(entry.topic_id) == topic
+        && !entry.is_remote
+        && entry.cause == TrashCause::TopicDeleted.name()
 }
 
 fn by_partition<'a>(entries: impl Iterator<Item = &'a TrashEntry>) -> BTreeMap<i32, Vec<&'a TrashEntry>> {

@@ -509,3 +509,23 @@ fn the_damaged_copy_of_a_deleted_topic_truncates_no_remote_records() {
         assert_eq!(describe(plan_topic(&deleted_tiered_topic(), &listing, &query())), expected);
     }
 }
+
+#[test]
+fn the_damaged_copy_of_a_deleted_topic_is_not_used_unasked_while_a_lagging_replica_is_down() {
+    let plan = plan_topic(&image(&[7], false), &listing("1 topic-deleted 0 9 1 short", &[3]), &query());
+    assert_eq!(plan, Err(RestoreError::Damaged("t".to_owned(), "0 (broker 1)".to_owned())));
+}
+
+#[test]
+fn a_plan_with_other_entries_or_for_a_new_topic_needs_another_verification() {
+    let of = |ids: &str, verified_bytes| TrashQuery {
+        verified_ids: ids.chars().map(String::from).collect(),
+        verified_bytes,
+        ..query()
+    };
+    assert!(crate::is_covered(&of("a", 10), &of("ab", 5)));
+    assert!(crate::is_covered(&of("a", i64::MAX), &of("ab", i64::MAX)));
+    assert!(crate::is_covered(&of("", i64::MAX), &TrashQuery::default()));
+    assert!(!crate::is_covered(&of("ac", 5), &of("ab", 5)));
+    assert!(!crate::is_covered(&of("a", i64::MAX), &of("ab", 5)));
+}

@@ -3,14 +3,14 @@
 //! Each partition starts from its most advanced copy. If no reachable broker has one that was in the ISR or the ELR,
 //! the partition stays offline until such a broker returns, as it would without the deletion.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use metadata::Image;
 use model::{TrashCause, is_planted};
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashListing, TrashQuery};
 use record_schemas::metadata::{DeletedPartition, DeletedTopic};
 
-use crate::{RestoreError, check_upgraded, from_entry, some_of, tiered, unused_name};
+use crate::{RestoreError, check_upgraded, from_entry, is_copy_of, some_of, tiered, unused_name};
 
 /// Plans the restore of the deleted topic that `query` names. `listing` has the entries with that name.
 pub fn plan_topic(
@@ -59,8 +59,8 @@ struct TopicPlanner<'a> {
 struct Findings {
     offline: Vec<String>,
     incomplete: Vec<i32>,
-    /// Their best copy is damaged, and a shorter intact one, local or remote, would be truncated to match it.
-    damaged: BTreeSet<i32>,
+    /// Their best copy is damaged, and a shorter one, local or remote, may be intact. Each has the damaged copy's broker.
+    damaged: BTreeMap<i32, i32>,
     open: Vec<i32>,
     unknown_outcome: Vec<i32>,
     missing: Vec<i32>,
@@ -112,7 +112,9 @@ impl TopicPlanner<'_> {
         };
         self.findings.incomplete.extend((!is_complete || best.lacks_records).then_some(index));
         let has_undamaged = copies.iter().any(|it| !it.lacks_records && it.start_offset < it.end_offset);
-        self.findings.damaged.extend((best.lacks_records && has_undamaged).then_some(index));
+        if best.lacks_records && (has_undamaged || !self.unreachable(&partition.replicas).is_empty()) {
+            self.findings.damaged.insert(index, best.broker_id);
+        }
         self.findings.open.extend(best.has_open_transactions.then_some(index));
         self.findings.unknown_outcome.extend((best.has_open_transactions && !is_complete).then_some(index));
         RestoredPartition {
@@ -145,7 +147,9 @@ impl TopicPlanner<'_> {
         let plan = tiered::continue_topic((local, is_damaged), remote, partition, is_reachable);
         let overlaps_remote =
             !plan.entry_id.is_empty() && plan.start_offset.max(remote.start_offset) < remote.end_offset;
-        self.findings.damaged.extend((is_damaged && overlaps_remote).then_some(plan.partition));
+        self.findings
+            .damaged
+            .extend((is_damaged && overlaps_remote).then(|| (plan.partition, plan.holders[0])));
         plan
     }
 
@@ -166,7 +170,8 @@ impl TopicPlanner<'_> {
             return Err(RestoreError::Missing(name, some_of(&findings.missing)));
         }
         if !findings.damaged.is_empty() && !self.query.allows_missing {
-            return Err(RestoreError::Damaged(name, some_of(&Vec::from_iter(&findings.damaged))));
+            let damaged = findings.damaged.iter().map(|(index, broker)| format!("{index} (broker {broker})"));
+            return Err(RestoreError::Damaged(name, some_of(&Vec::from_iter(damaged))));
         }
         if !findings.unknown_outcome.is_empty() && !self.query.allows_missing {
             return Err(RestoreError::UnknownOutcome(name, some_of(&findings.unknown_outcome)));
@@ -239,18 +244,13 @@ fn choose_topic<'a>(
     }
 }
 
-/// Includes the copies on brokers that missed an earlier restore of the topic.
 fn copies_of<'a>(
     image: &'a Image,
     topic: &DeletedTopic,
     listing: &'a TrashListing,
 ) -> impl Iterator<Item = &'a TrashEntry> + use<'a> {
     let id = topic.topic_id;
-    listing.entries.iter().filter(move |it| {
-        image.last_successor(it.topic_id) == id
-            && !it.is_remote
-            && it.cause == TrashCause::TopicDeleted.name()
-    })
+    listing.entries.iter().filter(move |it| is_copy_of(image, id, it))
 }
 
 /// Sorts the copies as an unclean election does, the most advanced first. Of equal ones, the preferred leader's wins.

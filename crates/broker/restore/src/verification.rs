@@ -6,7 +6,7 @@ use metadata::Image;
 use model::{Timestamp, TrashCause};
 use private_rpc::diagnosis::{RestorePlan, TrashEntry, TrashListing, TrashQuery};
 
-use crate::{RestoreError, advances_start};
+use crate::{RestoreError, advances_start, is_copy_of, overlaps};
 
 /// The bytes of older segments that all brokers verify together, if each replica gets its own copy back.
 const TAIL_BYTES: i64 = 3 << 30;
@@ -22,16 +22,14 @@ pub fn verification_query(image: &Image, listing: &TrashListing, plan: &RestoreP
     let by_id = BTreeMap::from_iter(listing.entries.iter().map(|it| (&it.id, it)));
     let is_candidate = |entry: &&TrashEntry| {
         if plan.is_deleted_topic {
-            return entry.cause == TrashCause::TopicDeleted.name()
-                && image.last_successor(entry.topic_id) == plan.topic_id;
+            return is_copy_of(image, plan.topic_id, entry);
         }
         let Some(log) = planned.get(&entry.partition) else { return false };
         let is_same_kind = match by_id.get(&log.entry_id).filter(|it| !advances_start(it)) {
             Some(chosen) => entry.cause == chosen.cause,
             None => advances_start(entry),
         };
-        let overlaps = log.start_offset < entry.end_offset && entry.start_offset < log.end_offset;
-        entry.topic_id == plan.topic_id && is_same_kind && overlaps
+        entry.topic_id == plan.topic_id && is_same_kind && overlaps(log, entry)
     };
     let local = listing.entries.iter().filter(|it| !it.is_remote);
     let verified_ids = Vec::from_iter(local.filter(is_candidate).map(|it| it.id.clone()));
@@ -40,6 +38,14 @@ pub fn verification_query(image: &Image, listing: &TrashListing, plan: &RestoreP
         false => i64::MAX,
     };
     TrashQuery { topic: plan.topic.clone(), verified_ids, verified_bytes, ..TrashQuery::default() }
+}
+
+/// Whether the `completed` verification has read all that the `needed` one would. The result of a verification can change
+/// the plan, and so can a broker that missed the first listing.
+pub fn is_covered(needed: &TrashQuery, completed: &TrashQuery) -> bool {
+    let is_enough = completed.verified_bytes == i64::MAX || needed.verified_bytes < i64::MAX;
+    let ids = BTreeSet::from_iter(&completed.verified_ids);
+    needed.verified_ids.iter().all(|id| is_enough && ids.contains(id))
 }
 
 /// Fails if `listing` has not completed the `verification`. If the records could expire before another request does, the

@@ -15,7 +15,7 @@ use crate::cluster_client::ClusterClient;
 use crate::error::{Resource, Result};
 use crate::retry::RETRY_BACKOFF;
 
-/// Above the 80 s that a broker may need for the other brokers and the controller.
+/// Above the 86 s that a broker may need for the other brokers and the controller.
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// Above the 2 s that a broker waits for the controller.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,21 +1,24 @@
 //! Restores while one replica's trash entry is corrupt or outdated.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
+use client::ClusterClient;
+use config::ClientSecurity;
 use disk::Disk;
 use private_rpc::diagnosis::TrashQuery;
-use private_rpc::operations::RestoreRecords;
+use private_rpc::operations::{RestoreRecords, RestoreTopic};
 
 use crate::restored_offsets::{delete, restore};
 use crate::support::records::{self, batch, create_on, fetch, produce, wait_for_isr};
 use crate::support::{Cluster, run, trash};
 
 /// A byte of a batch's base offset, length, leader epoch and value.
-const POSITIONS: [u64; 4] = [6, 10, 14, 67];
+pub const POSITIONS: [u64; 4] = [6, 10, 14, 67];
 
 /// Writes three records to `t`, each in its own segment. Node 1 is the controller, and broker 2 leads.
-async fn start(replicas: &[i32]) -> Cluster {
+pub async fn start(replicas: &[i32]) -> Cluster {
     let cluster = Cluster::start_with(1, 4).await;
     let leader = cluster.client(2).await;
     create_on(&leader, "t", replicas, &[("internal.segment.bytes", "100")]).await;
@@ -26,14 +29,14 @@ async fn start(replicas: &[i32]) -> Cluster {
     cluster
 }
 
-async fn segment_in_trash(cluster: &Cluster, broker: i32, base: i64) -> std::path::PathBuf {
+pub async fn segment_in_trash(cluster: &Cluster, broker: i32, base: i64) -> std::path::PathBuf {
     tokio::time::sleep(Duration::from_secs(2)).await;
     let entries = trash::entries(&cluster.client(1).await).await;
     let entry = entries.iter().find(|it| it.broker_id == broker).expect("an entry");
     Path::new(&entry.path).join(format!("{base:020}.log"))
 }
 
-async fn check_served(cluster: &Cluster, topic: &str, count: i64) {
+pub async fn check_served(cluster: &Cluster, topic: &str, count: i64) {
     tokio::time::sleep(Duration::from_secs(5)).await;
     let (leader, id) = records::leader(&cluster.client(1).await, topic).await;
     for offset in 0..count {
@@ -43,7 +46,7 @@ async fn check_served(cluster: &Cluster, topic: &str, count: i64) {
 }
 
 /// Checks the leader, and then the copy of `broker`.
-async fn check_restored(cluster: &Cluster, broker: i32) {
+pub async fn check_restored(cluster: &Cluster, broker: i32) {
     check_served(cluster, "t", 3).await;
     let client = cluster.client(1).await;
     records::reassign(&client, "t", &[broker]).await;
@@ -161,6 +164,71 @@ fn without_an_intact_copy_the_unused_ones_do_not_expire() {
         restore(&client, "t", "").await;
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(trash::describe(&client).await, ["3 stray 0..3"]);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_rejected_restore_succeeds_once_a_copy_is_repaired() {
+    run(async {
+        let cluster = start(&[2, 3]).await;
+        let client = cluster.client(2).await;
+        assert_eq!(records::delete_records(&client, "t", 2, 5_000).await, "low 2");
+        let query = TrashQuery { topic: "t".to_owned(), target: "u".to_owned(), ..Default::default() };
+        for (flipped, expected) in [(vec![2, 3], false), (vec![2], true)] {
+            for broker in flipped {
+                let segment = segment_in_trash(&cluster, broker, 0).await;
+                cluster.disk(broker).flip(&segment, POSITIONS[3], 1).expect("it exists");
+            }
+            assert_eq!(client.invoke(RestoreRecords { query: query.clone() }).await.is_ok(), expected);
+        }
+        check_served(&cluster, "u", 2).await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn the_client_continues_a_long_verification_and_a_restore_does_not_reuse_that_of_its_dry_run() {
+    run(async {
+        let cluster = start(&[2, 3]).await;
+        let client = cluster.client(1).await;
+        delete(&client, "t").await;
+        let segment = segment_in_trash(&cluster, 2, 0).await;
+        let (network, addresses) = (Arc::new(cluster.network.host("client")), vec![(cluster.host(1), 9092)]);
+        let mut admin = ClusterClient::on_network(network, addresses, &ClientSecurity::default(), None)
+            .expect("valid settings");
+        let query = TrashQuery { topic: "t".to_owned(), ..Default::default() };
+        let dry_run = TrashQuery { is_dry_run: true, ..query.clone() };
+        cluster.disk(2).exhaust_descriptors_after(Some(0));
+        let first = client.invoke(RestoreTopic { query: dry_run.clone() }).await;
+        assert_eq!(first.map_err(|it| it.code()), Err(model::ErrorCode::OperationNotAttempted));
+        let heal = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            cluster.disk(2).exhaust_descriptors_after(None);
+        };
+        let (plan, ()) = tokio::join!(Box::pin(client::trash::restore_topic(&mut admin, dry_run)), heal);
+        assert_eq!(plan.expect("a plan").partitions[0].holders, [2, 3]);
+
+        cluster.disk(2).flip(&segment, POSITIONS[3], 1).expect("it exists");
+        let plan = client.invoke(RestoreTopic { query }).await.expect("a plan");
+        assert_eq!(plan.partitions[0].holders, [3, 2]);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn the_copy_of_a_broker_that_missed_the_first_listing_is_verified_too() {
+    run(async {
+        let cluster = start(&[2, 3]).await;
+        let client = cluster.client(1).await;
+        delete(&client, "t").await;
+        let segment = segment_in_trash(&cluster, 2, 0).await;
+        cluster.disk(2).flip(&segment, POSITIONS[3], 1).expect("it exists");
+        // A listing times out after 20 s.
+        cluster.hang_disk(2, Duration::from_secs(22));
+        let query = TrashQuery { topic: "t".to_owned(), is_dry_run: true, ..Default::default() };
+        let plan = client.invoke(RestoreTopic { query }).await.expect("a plan");
+        assert_eq!(plan.partitions[0].holders, [3, 2]);
         cluster.stop_all().await;
     });
 }

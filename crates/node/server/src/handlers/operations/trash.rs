@@ -35,6 +35,9 @@ const METADATA_WAIT: Duration = Duration::from_secs(2);
 /// The time for which a purge waits until the running brokers have erased their entries, and its poll interval.
 const PURGE_WAIT: Duration = Duration::from_secs(10);
 const PURGE_POLL: Duration = Duration::from_millis(200);
+/// The verifications of one request. With more listings, it could exceed the client's timeout.
+const VERIFICATIONS_MAX: usize = 2;
+const TRASH_CHANGED: &str = "The topic's trash entries changed during their verification. Repeat this.";
 const REMOTE_UNREADABLE: &str = "The remote storage cannot be read. If the deleted topic was tiered, repeat this later under another name (--as) for its older records.";
 const COPY_MEANWHILE: &str =
     "Until then, `kastle trash restore TOPIC` copies deleted records into a new topic.";
@@ -229,7 +232,7 @@ impl<'a> Cluster<'a> {
         Ok(TrashCopyReport { bytes: i64::try_from(bytes).unwrap_or(i64::MAX), warnings })
     }
 
-    /// Plans a restore, has the brokers verify the copies that it may use, and plans again with the result.
+    /// Plans a restore, and has the brokers verify the copies that it may use, until the plan needs no others.
     async fn verified_plan(
         &self,
         ctx: &RequestContext,
@@ -237,19 +240,26 @@ impl<'a> Cluster<'a> {
         query: &TrashQuery,
     ) -> Result<RestorePlan, Rejection> {
         let planner: Planner = if is_topic { restore::plan_topic } else { restore::plan_records };
-        let listing = self.list_for_plan(is_topic, query).await?;
+        let mut listing = self.list_for_plan(is_topic, query).await?;
         // An entry that was corrupt at its last verification may have been repaired.
         let lenient = TrashQuery { allows_missing: true, ..query.clone() };
-        let plan = self.plan(ctx, planner, listing.clone(), &lenient).await?;
-        let verification = restore::verification_query(&self.context.published.get().image, &listing, &plan);
-        if verification.verified_ids.is_empty() {
-            return self.plan(ctx, planner, listing, query).await;
+        let (mut verification, mut warning) = (TrashQuery::default(), None);
+        for round in 0.. {
+            let plan = self.plan(ctx, planner, listing.clone(), &lenient).await?;
+            let needed = restore::verification_query(&self.context.published.get().image, &listing, &plan);
+            if warning.is_some() || restore::is_covered(&needed, &verification) {
+                break;
+            }
+            if round == VERIFICATIONS_MAX {
+                return Err((ErrorCode::OperationNotAttempted, TRASH_CHANGED.to_owned()));
+            }
+            verification =
+                TrashQuery { is_dry_run: query.is_dry_run, allows_missing: query.allows_missing, ..needed };
+            listing = self.list(&verification).await;
+            let verified =
+                restore::check_verified(&listing, &verification, self.context.clock.agreed().presumed);
+            warning = verified.map_err(|error| (error.code(), error.to_string()))?;
         }
-        let verification =
-            TrashQuery { is_dry_run: query.is_dry_run, allows_missing: query.allows_missing, ..verification };
-        let listing = self.list(&verification).await;
-        let verified = restore::check_verified(&listing, &verification, self.context.clock.agreed().presumed);
-        let warning = verified.map_err(|error| (error.code(), error.to_string()))?;
         let mut plan = self.plan(ctx, planner, listing, query).await?;
         plan.warnings.extend(warning);
         Ok(plan)
