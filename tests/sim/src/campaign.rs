@@ -240,6 +240,7 @@ fn required_action(mutant: Mutant) -> Option<OperatorAction> {
         Mutant::DeletedTopicBypassesTrash
         | Mutant::RestorePicksWorstCopy
         | Mutant::RestoreSkipsVerification
+        | Mutant::RestoreTrustsSource
         | Mutant::RestoreCommitsTransactions
         | Mutant::RestoreAbortsCommitted
         | Mutant::RestoreDropsOffsets => OperatorAction::TopicDeleted,
@@ -301,7 +302,9 @@ fn required_faults(mutant: Mutant) -> Option<Vec<FaultKind>> {
         }
         Mutant::LateHeartbeatDropped => Some(vec![FaultKind::SlowLinks]),
         // The operator stops replicas itself, and faults would mostly prevent the writes that they miss.
-        Mutant::RestorePicksWorstCopy | Mutant::RestoreSkipsVerification => Some(Vec::new()),
+        Mutant::RestorePicksWorstCopy | Mutant::RestoreSkipsVerification | Mutant::RestoreTrustsSource => {
+            Some(Vec::new())
+        }
         Mutant::MissingLogLeads => Some(vec![FaultKind::LogsRemoved]),
         // A leader must be deposed during an upload without noticing.
         Mutant::DeposedManifestCounts => {

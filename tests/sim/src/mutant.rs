@@ -181,6 +181,8 @@ mutants! {
     RestorePicksWorstCopy,
     /// A restore chooses its copy without reading the batches.
     RestoreSkipsVerification,
+    /// The source of a restore leads without a comparison of the opened logs.
+    RestoreTrustsSource,
     /// A follower without the trash entry stays in the ISR after a restore in place.
     UnrestoredFollowerInSync,
     /// A restore commits the transactions that were open when the topic was deleted.

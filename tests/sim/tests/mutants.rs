@@ -88,6 +88,7 @@ fn bugs_of_the_trash_are_caught() {
         Mutant::ChangedRetentionIsRoutine,
         Mutant::RestorePicksWorstCopy,
         Mutant::RestoreSkipsVerification,
+        Mutant::RestoreTrustsSource,
         Mutant::UnrestoredFollowerInSync,
         Mutant::RestoreCommitsTransactions,
         Mutant::RestoreAbortsCommitted,

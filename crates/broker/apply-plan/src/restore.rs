@@ -21,6 +21,9 @@ pub struct NewTopicRestore<'a> {
     pub has_other_source: bool,
     /// The offset that an entry must reach back to.
     required_start: Option<Offset>,
+    /// Whether an entry may start later, unless the trash has the records before it. The replica was complete, so ordinary
+    /// retention has removed them, or they return from the remote storage.
+    may_start_later: bool,
     topic: TopicId,
     restore: &'a PartitionRestore,
 }
@@ -77,20 +80,27 @@ impl<'a> NewTopicRestore<'a> {
             partition.restore().filter(|it| it.broker_id >= 0 && remote_end(view, key).is_none())?;
         let is_leader = restore.broker_id == view.node.get();
         let node = view.node.get();
-        let was_complete = restore.awaited.contains(&node)
-            || view
-                .image
-                .deleted_partition(origin.topic_id, key.1)
-                .is_some_and(|it| it.complete.contains(&node));
+        let deleted =
+            view.image.deleted_partition(origin.topic_id, key.1).filter(|_| origin.is_deleted_topic);
+        let was_complete =
+            restore.awaited.contains(&node) || deleted.is_some_and(|it| it.complete.contains(&node));
+        let has_other_holder = match restore.awaited.len() {
+            0 => deleted.is_some_and(|deleted| {
+                partition.replicas.iter().any(|it| *it != view.node && deleted.is_intact_on(it.get()))
+            }),
+            count => count > 1,
+        };
         // A restore that awaits brokers does not know its start.
         let start = Offset::from_wire(restore.start_offset).or((!was_complete).then_some(Offset::ZERO));
         Some(Self {
             origin,
             has_other_source: match partition.leader {
                 Some(leader) => leader != view.node,
-                None => !is_leader || restore.awaited.len() > 1,
+                None => !is_leader || has_other_holder,
             },
             required_start: start.filter(|_| !is_leader),
+            may_start_later: was_complete
+                && (origin.remote_folder.is_empty() || restore.remote_start_offset >= 0),
             leader_epoch: is_leader.then(|| LeaderEpoch::new(restore.leader_epoch)),
             needs_entry: (is_leader && partition.isr.contains(&view.node)) || restore.awaited.contains(&node),
             topic: key.0,
@@ -100,7 +110,11 @@ impl<'a> NewTopicRestore<'a> {
 
     /// Returns the position of the entry to start from.
     pub fn choose<'e>(&self, entries: impl IntoIterator<Item = EntryCandidate<'e>>) -> Option<usize> {
-        let usable = entries.into_iter().enumerate().filter(|(_, entry)| self.is_usable(entry));
+        let entries = Vec::from_iter(entries);
+        let is_in_trash =
+            |start: Offset| entries.iter().any(|it| it.cause.advances_start() && start < it.end);
+        let required_start = self.required_start.filter(|it| !self.may_start_later || is_in_trash(*it));
+        let usable = entries.iter().enumerate().filter(|(_, entry)| self.is_usable(entry, required_start));
         usable.max_by_key(|(_, entry)| (entry.epoch, entry.end)).map(|(position, _)| position)
     }
 
@@ -118,12 +132,12 @@ impl<'a> NewTopicRestore<'a> {
         if self.origin.is_deleted_topic { entry_start } else { Offset::new(self.restore.start_offset.max(0)) }
     }
 
-    fn is_usable(&self, entry: &EntryCandidate<'_>) -> bool {
+    fn is_usable(&self, entry: &EntryCandidate<'_>, required_start: Option<Offset>) -> bool {
         if !self.origin.is_deleted_topic {
             return self.leader_epoch.is_some() && entry.id == self.restore.entry_id;
         }
         // A copy that starts later, as after a missed restore in place, would delete records once it leads.
-        let lacks_start = self.required_start.is_some_and(|it| it < entry.start);
+        let lacks_start = required_start.is_some_and(|it| it < entry.start);
         entry.cause == TrashCause::TopicDeleted && !lacks_start
     }
 }
@@ -167,7 +181,7 @@ fn fallback(partition: &PartitionRegistration, node: NodeId) -> RestoreFallback 
 
 #[cfg(test)]
 mod tests {
-    use record_schemas::metadata::{DeletedTopic, PartitionRecord, deleted_state};
+    use record_schemas::metadata::{DeletedPartition, DeletedTopic, PartitionRecord, deleted_state};
 
     use super::*;
     use crate::testing::*;
@@ -203,6 +217,20 @@ mod tests {
             assert_eq!(source, expected, "leader {leader}, {entries:?}");
             assert_eq!(restore.needs_entry, leader == 1);
         }
+    }
+
+    #[test]
+    fn a_complete_replica_uses_a_copy_that_only_ordinary_retention_has_shortened() {
+        let mut image = restored(true, restore_on(2));
+        let partitions = vec![DeletedPartition { complete: vec![1, 2], ..DeletedPartition::default() }];
+        replay(
+            &mut image,
+            &[DeletedTopic { partitions, ..deleted_topic(OLD_TOPIC, deleted_state::RESTORED) }.into()],
+        );
+        let restore = NewTopicRestore::of(view(&image), KEY).expect("the topic is restored");
+        let deleted = |end| EntryCandidate { cause: TrashCause::RecordsDeleted, ..whole_log(0, end, 1) };
+        assert_eq!(restore.choose([whole_log(15, 20, 1), deleted(10)]), Some(0));
+        assert_eq!(restore.choose([whole_log(15, 20, 1), deleted(15)]), None);
     }
 
     #[test]

@@ -35,7 +35,12 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const DEFERRED_MAX: usize = 1_000;
 
 /// The results of the queries to one broker.
-type Reports = Vec<(LogQuery, Option<ReportedLogEnd>)>;
+#[derive(Default)]
+struct Reports {
+    ends: Vec<(LogQuery, Option<ReportedLogEnd>)>,
+    /// See [`ReplicaLogs::behind`].
+    is_behind: bool,
+}
 
 /// The dependencies of an [`UncleanRecoveryManager`].
 pub struct UncleanRecoveryOptions {
@@ -124,7 +129,11 @@ impl UncleanRecoveryManager {
         tokio::select! {
             biased;
             Some(reports) = self.reports.1.recv() => {
-                for (query, end) in reports {
+                for (query, end) in reports.ends {
+                    match reports.is_behind {
+                        true => self.logs.behind.insert(query.broker),
+                        false => self.logs.behind.remove(&query.broker),
+                    };
                     self.in_flight.remove(&query);
                     self.logs.reports.insert(query, end);
                 }

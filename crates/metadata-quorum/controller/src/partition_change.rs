@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 
 use metadata::{LeaderRecoveryState, PartitionRegistration};
 use model::{DirectoryId, NodeId, PartitionIndex, TopicId};
-use record_schemas::metadata::PartitionChangeRecord;
+use record_schemas::metadata::{PartitionChangeRecord, PartitionRestore};
 
 use crate::elect::{Candidates, ElectionResult, ElectionType, elect};
 pub use crate::partition_change::last_known_elr::DataLoss;
@@ -90,9 +90,8 @@ impl<'a> PartitionChangeBuilder<'a> {
         let before = self.before;
         let can_lead = |node| before.directory(node).is_some_and(|dir| acceptable(node, dir));
         let is_replaced = self.replace_lost_isr(&can_lead);
-        // Without ELR, the ISR member of an offline partition is not known to be complete while it is recovering.
-        let is_isr_unproven =
-            is_replaced || (!self.rules.elr_enabled && self.recovering && before.leader.is_none());
+        // The ISR member of an offline partition is not known to be complete while it is recovering.
+        let is_isr_unproven = is_replaced || (self.recovering && before.leader.is_none());
         let mut elr = self.target_elr();
         let last_known_elr = self.target_last_known_elr(&elr, &can_lead);
         let directory = |node| self.directory(node).unwrap_or_else(|| default_dir(node));
@@ -101,8 +100,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         // return.
         let last_known = last_known.filter(|_| before.leader.is_none_or(|leader| self.is_recreated(leader)));
         let isr: &[NodeId] = if is_isr_unproven { &[] } else { &self.isr };
+        let eligible: &[NodeId] = if pending_restore(before).is_some() { &[] } else { &elr };
         let (replicas, degraded) = (&self.replicas, &self.rules.degraded);
-        let candidates = Candidates { replicas, isr, elr: &elr, leader: before.leader, last_known, degraded };
+        let candidates =
+            Candidates { replicas, isr, elr: eligible, leader: before.leader, last_known, degraded };
         let elected = elect(&candidates, self.election, |node| acceptable(node, directory(node)));
         let leader_changes = elected.leader != self.before.leader;
         let unclean = leader_changes && elected.unclean;
@@ -269,6 +270,12 @@ impl<'a> PartitionChangeBuilder<'a> {
 
 pub(crate) fn is_recovering(partition: &PartitionRegistration) -> bool {
     partition.leader_recovery_state == LeaderRecoveryState::Recovering
+}
+
+/// Returns the partition's restore, if it has a planned end and its first leader is still to be elected by the logs.
+pub(crate) fn pending_restore(partition: &PartitionRegistration) -> Option<&PartitionRestore> {
+    let restore = partition.restore().filter(|_| partition.leader.is_none() && is_recovering(partition));
+    restore.filter(|it| it.end_offset > 0 && it.leader_epoch == partition.leader_epoch.get())
 }
 
 /// Converts node ids to their record representation.

@@ -3,7 +3,7 @@
 //! A report is stored under its query, which names the broker epoch and the leader epoch. A log does not change while
 //! its partition has no leader, so a report is current as long as both epochs are.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use metadata::Image;
@@ -38,6 +38,8 @@ pub struct ReportedLogEnd {
 pub struct ReplicaLogs {
     /// The result of each completed query; `None` if it failed.
     pub reports: BTreeMap<LogQuery, Option<ReportedLogEnd>>,
+    /// The brokers that responded to their last query, but had not applied its metadata.
+    pub behind: BTreeSet<NodeId>,
     available_since: BTreeMap<(NodeId, BrokerEpoch), Millis>,
 }
 

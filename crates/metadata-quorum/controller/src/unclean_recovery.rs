@@ -9,6 +9,7 @@
 //! | on an ElectLeaders request | any replica is available |
 //! | with `unclean.leader.election.enable` | any replica is available |
 //! | in a restored partition that awaits brokers | one without a power loss has reported records, or all have reported |
+//! | in any other restored partition | no log has the planned end, see `restored` |
 //! | without an ISR and an ELR | the first replica of the last known ELR is available |
 //! | if the last complete log is lost | the same, and all available replicas have reported |
 //! | without a last known ELR either | all replicas have reported |
@@ -16,18 +17,23 @@
 //! After an outage, brokers return within moments of each other, and the first may have the shortest log. An election
 //! that was not requested therefore waits for the others for a short time.
 
+mod restored;
+
 use std::time::Duration;
 
 use metadata::{Image, LeaderRecoveryState, PartitionRegistration, Topic};
 use model::{LeaderEpoch, NodeId, PartitionIndex, is_planted};
-use record_schemas::metadata::{ChangeCause, ComparedLog, MetadataRecord, PartitionRestore};
+use record_schemas::metadata::{
+    ChangeCause, ComparedLog, DeletedPartition, MetadataRecord, PartitionRestore,
+};
 
 use crate::cause::set_cause;
 use crate::decision::Decision;
 use crate::elect::ElectionType;
 use crate::fence::TopicElectionConfig;
-use crate::partition_change::PartitionChangeBuilder;
+use crate::partition_change::{PartitionChangeBuilder, pending_restore};
 use crate::replica_logs::{LogQuery, ReportedLogEnd, most_advanced};
+use crate::unclean_recovery::restored::RestoredStep;
 use crate::view::ControllerView;
 use crate::voter_settings::UNCLEAN_LEADER_ELECTION;
 
@@ -49,6 +55,7 @@ pub fn is_affected_by(image: &Image, records: &[MetadataRecord]) -> bool {
         MetadataRecord::PartitionChange(change) => image
             .partition(change.topic_id, PartitionIndex::new(change.partition_id))
             .is_some_and(|partition| partition.leader.is_none()),
+        MetadataRecord::Partition(created) => created.leader < 0,
         MetadataRecord::Config(config) => config.name == UNCLEAN_LEADER_ELECTION,
         MetadataRecord::RegisterBroker(_)
         | MetadataRecord::UnregisterBroker(_)
@@ -64,7 +71,20 @@ pub fn decide(view: &ControllerView<'_>) -> Decision<RecoveryProgress> {
     for (topic, index, partition) in view.partitions().filter(|(_, _, partition)| partition.leader.is_none())
     {
         let election = UncleanElection::new(view, topic, index, partition);
-        let Some(trigger) = election.trigger() else { continue };
+        let trigger = match election.restored_step() {
+            Some(RestoredStep::Wait) => {
+                progress.queries.extend(election.missing_reports());
+                progress.is_waiting |= election.lacks_log_end();
+                continue;
+            }
+            Some(RestoredStep::Clean(record)) => {
+                records.push(*record);
+                continue;
+            }
+            Some(RestoredStep::Unclean) => Some(Trigger::SourceFailed),
+            None => election.trigger(),
+        };
+        let Some(trigger) = trigger else { continue };
         if election.awaits_brokers(trigger) {
             progress.is_waiting = true;
             continue;
@@ -75,7 +95,7 @@ pub fn decide(view: &ControllerView<'_>) -> Decision<RecoveryProgress> {
             continue;
         }
         if trigger == Trigger::Restored && !election.has_restored_copy() {
-            progress.is_waiting |= election.candidates.iter().any(|it| election.log_end(it).is_none());
+            progress.is_waiting |= election.lacks_log_end();
             continue;
         }
         let mut record = election.elect();
@@ -96,13 +116,17 @@ enum Trigger {
     AllAvailable,
     /// A broker that a restore from the trash waits for is available.
     Restored,
+    /// The source of a restore is unavailable, or may lack records.
+    SourceFailed,
 }
 
 impl Trigger {
     fn cause(self) -> ChangeCause {
         match self {
             Self::Enabled => ChangeCause::UncleanElectionEnabled,
-            Self::LastKnown | Self::AllAvailable | Self::Restored => ChangeCause::NoCompleteReplica,
+            Self::LastKnown | Self::AllAvailable | Self::Restored | Self::SourceFailed => {
+                ChangeCause::NoCompleteReplica
+            }
         }
     }
 }
@@ -148,7 +172,9 @@ impl<'a> UncleanElection<'a> {
     /// Returns the queries that have not completed. A sole candidate needs none, unless it must show a restored copy.
     pub(crate) fn missing_reports(&self) -> impl Iterator<Item = LogQuery> {
         let reports = &self.view.replica_logs.reports;
-        let needs_reports = self.candidates.len() > 1 || !self.awaited_by_restore().is_empty();
+        let needs_reports = self.candidates.len() > 1
+            || !self.awaited_by_restore().is_empty()
+            || pending_restore(self.partition).is_some();
         self.candidates.iter().copied().filter(move |it| needs_reports && !reports.contains_key(it))
     }
 
@@ -158,7 +184,7 @@ impl<'a> UncleanElection<'a> {
             return None;
         }
         let (view, partition) = (self.view, self.partition);
-        let logs: Vec<_> = self.candidates.iter().map(|it| (it.broker, self.log_end(it))).collect();
+        let logs = self.logs();
         let leader = match is_planted!(UncleanElectsFirstReplica) {
             true => partition.replicas.iter().copied().find(|node| self.is_available(*node)),
             false => most_advanced(&logs, partition.last_known_elr.first().copied()),
@@ -205,7 +231,7 @@ impl<'a> UncleanElection<'a> {
             [] if partition.elr.is_empty() => {
                 partition.last_known_elr.iter().copied().find(|node| partition.replicas.contains(node))
             }
-            // Without ELR, a recovering ISR member has the role of the last known ELR.
+            // A recovering ISR member has the role of the last known ELR.
             [member] if self.is_recovering() => Some(member),
             _ => return None,
         };
@@ -234,11 +260,16 @@ impl<'a> UncleanElection<'a> {
 
     /// Returns the candidates that a restore awaits, and that have lost no unflushed writes since the deletion.
     fn intact_copies(&self) -> impl Iterator<Item = &LogQuery> {
-        let origin = self.topic.origin.as_ref();
-        let former = origin.and_then(|it| self.view.image.deleted_partition(it.topic_id, self.index));
+        let former = self.deleted_partition();
         let mut awaited = self.awaited_by_restore();
         awaited.retain(|node| former.is_none_or(|it| !it.unflushed.contains(&node.get())));
         self.candidates.iter().filter(move |it| awaited.contains(&it.broker))
+    }
+
+    /// Returns the partition that was restored as this one.
+    fn deleted_partition(&self) -> Option<&DeletedPartition> {
+        let origin = self.topic.origin.as_ref().filter(|it| it.is_deleted_topic)?;
+        self.view.image.deleted_partition(origin.topic_id, self.index)
     }
 
     fn has_records(&self, candidate: &LogQuery) -> bool {
@@ -281,7 +312,15 @@ impl<'a> UncleanElection<'a> {
     }
 
     fn knows_all_logs(&self) -> bool {
-        self.candidates.len() == 1 || self.candidates.iter().all(|it| self.log_end(it).is_some())
+        self.candidates.len() == 1 || !self.lacks_log_end()
+    }
+
+    fn lacks_log_end(&self) -> bool {
+        self.candidates.iter().any(|it| self.log_end(it).is_none())
+    }
+
+    fn logs(&self) -> Vec<(NodeId, Option<ReportedLogEnd>)> {
+        self.candidates.iter().map(|it| (it.broker, self.log_end(it))).collect()
     }
 
     fn log_end(&self, query: &LogQuery) -> Option<ReportedLogEnd> {

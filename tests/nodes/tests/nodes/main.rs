@@ -41,6 +41,7 @@ mod quotas;
 mod records;
 mod removals;
 mod replication;
+mod restored_leaders;
 mod restored_offsets;
 mod restored_partitions;
 mod restored_retention;

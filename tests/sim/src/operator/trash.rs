@@ -64,10 +64,18 @@ impl Operator<'_> {
     pub(super) async fn use_trash(&mut self, action: OperatorAction, end: Instant) -> Step {
         let mut case = self.begin_case(end).await?;
         let result = match action {
-            OperatorAction::TopicDeleted if self.rng.u8(..5) == 0 => {
-                Box::pin(self.restore_with_corrupt_copy(&mut case)).await
-            }
-            OperatorAction::TopicDeleted => Box::pin(self.delete_and_restore(&mut case)).await,
+            OperatorAction::TopicDeleted => match self.rng.u8(..5) {
+                0 => {
+                    Box::pin(self.restore_with_damaged_copy(&mut case, corruption::Damage::FlippedBit)).await
+                }
+                1 => {
+                    Box::pin(
+                        self.restore_with_damaged_copy(&mut case, corruption::Damage::ShortenedAfterPlan),
+                    )
+                    .await
+                }
+                _ => Box::pin(self.delete_and_restore(&mut case)).await,
+            },
             OperatorAction::TrashPurged => Box::pin(self.delete_and_purge(&mut case)).await,
             _ => Box::pin(self.trim_and_restore(&mut case, action)).await,
         };

@@ -10,7 +10,7 @@ use apply_plan::{BrokerView, restore};
 use log::ClosedLog;
 use log::trash::NewLog;
 use log::{Log, LogError};
-use model::{Offset, TopicId, TopicPartition};
+use model::{Offset, TopicId, TopicPartition, is_planted};
 
 use crate::apply::removal::RemovedLog;
 use crate::apply::restore::{RestoreSource, persist_remote_folder};
@@ -122,9 +122,12 @@ fn create_log(plane: &PlaneState, new_replica: &NewReplica) -> Result<(Log, Offs
     let dir = placement.dir;
     plane.dirs.check(dir)?;
     let trash = &plane.trash.dirs[dir];
-    let is_damaged =
-        |entry| trash.is_damaged(entry) || trash.is_corrupt(entry, None, || plane.health.applier.set());
-    // A follower would join the ISR without fetching the records that its copy has lost.
+    let is_damaged = |entry| {
+        trash.is_damaged(entry)
+            || (!is_planted!(RestoreSkipsVerification)
+                && trash.is_corrupt(entry, None, || plane.health.applier.set()))
+    };
+    // A replica would lead or join the ISR without fetching the records that its copy has lost.
     let source = source.as_ref().filter(|it| !(it.has_other_source && is_damaged(&it.entry)));
     let _names = plane.dirs.lock_names();
     if let Some(source) = source {

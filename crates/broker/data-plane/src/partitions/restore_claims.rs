@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use log::trash::{Entry, Trash};
-use metadata::{Image, Topic};
+use metadata::{Image, PartitionRegistration, Topic};
 use model::{LeaderEpoch, MetadataStatus, Timestamp, TopicId, TrashCause};
 
 use crate::partitions::plane::PlaneState;
@@ -29,10 +29,10 @@ impl PlaneState {
         entries.retain(|it| later_deletion(&published.image, it).is_none());
     }
 
-    /// Holds the logs that the restore of their topic may lack, as when their log directory was missing. Blocks on the
+    /// Holds the records that the restore of their topic may lack, as when their log directory was missing. Blocks on the
     /// file system.
     pub fn hold_unrestored(&self, trash: &Trash) {
-        if !trash.has(|it| it.reason.cause == TrashCause::TopicDeleted) {
+        if !trash.has(|it| matches!(it.reason.cause, TrashCause::TopicDeleted | TrashCause::Truncated)) {
             return;
         }
         let published = self.options.published.get();
@@ -85,11 +85,25 @@ impl<'a> Restores<'a> {
         targets.any(|topic| is_claimed(self.plane, self.image, topic, entry))
     }
 
-    /// Whether `entry` is the log of a restored topic, and the metadata does not show that an intact copy replaced it.
+    /// Whether `entry` has records of a restored topic, and the metadata does not show that its leader has them.
     fn may_lack(&self, entry: &Entry) -> bool {
+        let Some(topic) = entry.topic_id.filter(|_| entry.start < entry.end) else { return false };
+        match entry.reason.cause {
+            TrashCause::TopicDeleted => self.may_lack_log(topic, entry),
+            TrashCause::Truncated => self.may_lack_truncated(topic, entry),
+            _ => false,
+        }
+    }
+
+    fn may_lack_truncated(&self, topic: TopicId, entry: &Entry) -> bool {
+        let partition = self.image.partition(topic, entry.partition.partition);
+        partition.filter(|it| is_unclean_since_restore(it)).and_then(|it| it.restore()).is_some_and(|it| {
+            entry.start.get() < it.end_offset && entry.epoch < Some(LeaderEpoch::new(it.first_leader_epoch))
+        })
+    }
+
+    fn may_lack_log(&self, source: TopicId, entry: &Entry) -> bool {
         let (image, index) = (self.image, entry.partition.partition);
-        let is_deleted_log = entry.reason.cause == TrashCause::TopicDeleted && entry.start < entry.end;
-        let Some(source) = entry.topic_id.filter(|_| is_deleted_log) else { return false };
         let mut targets = self.targets.get(&source).into_iter().flatten();
         let Some(target) = targets.find(|it| it.origin.as_ref().is_some_and(|it| it.is_deleted_topic)) else {
             // The metadata describes only the last of several restores.
@@ -101,8 +115,13 @@ impl<'a> Restores<'a> {
         let had_intact_copy =
             image.deleted_partition(source, index).is_some_and(|it| !it.complete.is_empty());
         let was_chosen = restore.broker_id == self.plane.options.node.get() && restore.entry_id == entry.id;
-        !had_intact_copy || was_chosen || restore.end_offset < entry.end.get()
+        let is_unclean = target.partition(index).is_some_and(is_unclean_since_restore);
+        !had_intact_copy || was_chosen || is_unclean || restore.end_offset < entry.end.get()
     }
+}
+
+fn is_unclean_since_restore(partition: &PartitionRegistration) -> bool {
+    partition.restore().is_some_and(|it| partition.unclean_epoch().get() > it.first_leader_epoch)
 }
 
 /// Whether this broker's replica of `target` has yet to complete a restore that may read `entry`.
@@ -117,7 +136,8 @@ fn is_claimed(plane: &PlaneState, image: &Image, target: TopicId, entry: &Entry)
     if restore.broker_id < 0 {
         return is_own && partition.restores.epoch() < Some(LeaderEpoch::new(restore.leader_epoch));
     }
-    if is_own || partition.restores.was_opened {
+    // A copy that the replica did not use may be needed if the source never leads.
+    if is_own || (partition.restores.was_opened && registration.leader.is_some()) {
         return false;
     }
     // The replica may stay offline for long, while a topic that still exists adds entries. Release 0.4 stores no end.

@@ -23,15 +23,20 @@ const BACKOFF_MIN: Duration = Duration::from_millis(10);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The first version of ListOffsets with leader epochs.
 const VERSION: i16 = 4;
+/// The errors of a broker that has yet to apply the metadata of a query.
+const BEHIND: [ErrorCode; 3] =
+    [ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeaderOrFollower, ErrorCode::UnknownLeaderEpoch];
 
 /// Returns a result for each of `queries`, which are sorted by topic. `dialer` is `None` if the broker has no address.
 pub(super) async fn log_ends(dialer: Option<Dialer>, mut queries: Vec<(TopicName, LogQuery)>) -> Reports {
-    let (mut reports, mut error) = (Reports::new(), "no response".to_owned());
+    let (mut reports, mut error) = (Reports::default(), "no response".to_owned());
     let attempts = async {
         let Some(dialer) = dialer else { return };
         let mut backoff = BACKOFF_MIN;
         loop {
-            match send(&dialer, &queries).await {
+            let result = send(&dialer, &queries).await;
+            reports.is_behind = false;
+            match result {
                 Ok(response) => {
                     if let Some(code) = take_reports(&response, &mut queries, &mut reports) {
                         error = code.name().to_owned();
@@ -50,11 +55,11 @@ pub(super) async fn log_ends(dialer: Option<Dialer>, mut queries: Vec<(TopicName
     if let Some((topic, LogQuery { broker, index, .. })) = queries.first() {
         tracing::warn!(
             %broker, partitions = queries.len(), first = format!("{topic}-{index}"), error,
-            "controller: cannot get a broker's log ends, so an unclean election cannot compare them; check that the \
+            "controller: cannot get a broker's log ends, so an election cannot compare them; check that the \
              broker is upgraded, and that the controller can connect to its inter-broker listener"
         );
     }
-    reports.extend(queries.into_iter().map(|(_, query)| (query, None)));
+    reports.ends.extend(queries.into_iter().map(|(_, query)| (query, None)));
     reports
 }
 
@@ -90,10 +95,11 @@ fn take_reports(
             ErrorCode::FencedLeaderEpoch => None,
             code => {
                 error = Some(code);
+                reports.is_behind |= BEHIND.contains(&code);
                 return true;
             }
         };
-        reports.push((*query, end));
+        reports.ends.push((*query, end));
         false
     });
     error

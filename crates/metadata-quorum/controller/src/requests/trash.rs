@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use config::{DELETION_PROTECTION, Layers, Overrides};
-use metadata::{ConfigResource, ResourceKind};
+use metadata::{ConfigResource, LeaderRecoveryState, ResourceKind};
 use model::{
     ErrorCode, LeaderEpoch, NodeId, PartitionIndex, RETAINING_CONFIGS, TIERED_KEY, TRASH_RETENTION_KEY,
     TopicId, is_planted,
@@ -232,6 +232,9 @@ fn restore_topic(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec<Me
         let restored = planned.get(&index(position)).copied().filter(|it| !it.holders.is_empty());
         let mut record = new_partition(view, (former.get(position), restored), (&active, position))?;
         (record.topic_id, record.partition_id) = (topic_id, index(position).get());
+        if plan.is_deleted_topic {
+            defer_election(&mut record);
+        }
         records.push(record.into());
     }
     let restored = continued.map(|it| DeletedTopic {
@@ -346,6 +349,18 @@ fn new_partition(
         isr: ids(&isr),
         ..PartitionRecord::default()
     })
+}
+
+/// Leaves a partition with several copies offline, until [`crate::unclean_recovery`] has compared the opened logs.
+fn defer_election(record: &mut PartitionRecord) {
+    let has_local_copy =
+        record.restore.as_ref().is_some_and(|it| it.end_offset > 0 && !it.entry_id.is_empty());
+    // The comparison would correct a plan that picks the worst copy.
+    let trusts_plan = is_planted!(RestoreTrustsSource) || is_planted!(RestorePicksWorstCopy);
+    if has_local_copy && record.replicas.len() > 1 && !trusts_plan {
+        record.leader = -1;
+        record.leader_recovery_state = LeaderRecoveryState::Recovering.to_wire();
+    }
 }
 
 fn partition_restore(restored: &RestoredPartition, epoch: LeaderEpoch, broker_id: i32) -> PartitionRestore {

@@ -8,6 +8,8 @@ use record_schemas::metadata::deleted_state::{ERASED, RESTORABLE, RESTORED};
 use wire::messages::{DeleteTopicsRequest, topic};
 
 use super::{decide_purge, decide_restore, expire};
+use crate::fence::{BrokerEvent, update_partitions};
+use crate::partition_change::DataLoss;
 use crate::requests::delete_topics;
 use crate::testing::{TestCluster, assert_lines, cluster, epochs, ids, topic_id};
 use crate::view::ControllerView;
@@ -109,6 +111,82 @@ fn an_offline_restored_partition_elects_any_awaited_broker_that_returns_with_its
         cluster.recover(logs);
         let (_, _, partition) = cluster.view().partitions().next().expect("one partition");
         assert_eq!(partition.leader.map(NodeId::get), expected, "{logs}");
+    }
+}
+
+/// Restores a partition up to offset 9 from broker 2. Brokers 1 to 3 were its ISR.
+fn restore_from_second(settings: &str) -> TestCluster {
+    let brokers = "broker 1\n broker 2\n broker 3\n broker 4";
+    let mut cluster = cluster(&format!("{settings}\n {brokers}\n t-0 replicas=1,2,3,4 isr=1,2,3 leader=2"));
+    delete(&mut cluster);
+    let mut whole = RestorePlan { is_deleted_topic: true, ..plan("u", &["2,1,3,4"]) };
+    (whole.partitions[0].end_offset, whole.partitions[0].entry_id) = (9, "e".to_owned());
+    restore(&mut cluster, whole);
+    cluster.now = cluster.now.after(Duration::from_secs(60));
+    cluster
+}
+
+/// Describes the ISR of the only partition, which starts with its leader.
+fn election(cluster: &TestCluster) -> String {
+    let (_, _, partition) = cluster.view().partitions().next().expect("one partition");
+    let Some(leader) = partition.leader else { return "offline".to_owned() };
+    assert_eq!(leader, partition.isr[0]);
+    let isr = Vec::from_iter(partition.isr.iter().map(ToString::to_string)).join(",");
+    if partition.unclean_epoch() == partition.leader_epoch { format!("{isr} unclean") } else { isr }
+}
+
+#[test]
+fn a_restored_partition_elects_its_leader_by_the_opened_logs() {
+    for (fenced, behind, logs, expected) in [
+        ("", "", "1=7/9 2=7/9 3=7/9 4=7/9", "2,1,3"),
+        ("", "", "1=7/8 2=7/9 3=6/9 4=6/12", "2"),
+        ("", "", "1=7/9 2=7/4 3=7/9 4=/0", "1,3"),
+        ("", "", "1=7/7 2=7/4 3=7/8 4=/0", "3 unclean"),
+        ("", "", "1=/0 2=7/4 3=/0 4=7/6", "4 unclean"),
+        ("", "", "", "2"),
+        ("2", "", "1=7/9 3=7/9", "1,3"),
+        ("2", "", "1=7/7 3=7/8", "3 unclean"),
+        ("2", "", "1=/0 3=/0 4=7/6", "offline"),
+        ("1,3", "", "2=7/4 4=7/2", "offline"),
+        ("1,3,4", "", "2=7/9", "2"),
+        ("", "2", "1=7/9 3=7/8", "1"),
+        ("", "2", "1=7/8 3=7/8", "offline"),
+        ("", "1,2,3", "", "offline"),
+    ] {
+        for settings in ["", "feature eligible.leader.replicas.version=1"] {
+            let mut cluster = restore_from_second(settings);
+            for node in ids(fenced) {
+                let mut records = Vec::new();
+                crate::fence::fence(&cluster.view(), NodeId::new(node), &mut records);
+                cluster.replay(&records);
+            }
+            cluster.replica_logs.behind = ids(behind).into_iter().map(NodeId::new).collect();
+            cluster.recover(logs);
+            assert_eq!(election(&cluster), expected, "{settings}: fenced {fenced}, behind {behind}, {logs}");
+        }
+    }
+}
+
+#[test]
+fn a_returning_broker_elects_no_leader_for_a_restore_without_the_logs() {
+    for (node, loss, logs, expected) in [
+        (4, None, "1=7/9 2=7/4", "1"),
+        (2, None, "1=7/9 2=7/4", "1"),
+        (2, None, "", "2"),
+        (2, None, "1=/0 2=7/4 3=/0", "2 unclean"),
+        (2, Some(DataLoss::Tail), "", "2 unclean"),
+    ] {
+        let (mut cluster, node) =
+            (restore_from_second("feature eligible.leader.replicas.version=1"), NodeId::new(node));
+        let left = loss.map_or(BrokerEvent::Deactivated(node), |it| BrokerEvent::LostData(node, it));
+        for event in [left, BrokerEvent::Activated(node)] {
+            let (view, mut records) = (cluster.view(), Vec::new());
+            update_partitions(&view, event, view.leaderless_on(node), &mut records);
+            cluster.replay(&records);
+        }
+        assert_eq!(election(&cluster), "offline");
+        cluster.recover(logs);
+        assert_eq!(election(&cluster), expected, "{node} {loss:?} {logs}");
     }
 }
 

@@ -1,0 +1,146 @@
+//! Faults between the plan of a topic's restore and its first leader.
+
+use std::time::Duration;
+
+use disk::{Disk, OpenMode};
+use private_rpc::diagnosis::{RestorePlan, TrashQuery};
+use private_rpc::operations::{CommitRestore, PurgeTrash, RestoreTopic};
+
+use crate::corrupt_entries::{POSITIONS, check_restored, check_served, segment_in_trash, start};
+use crate::restored_offsets::delete;
+use crate::support::records::{batch, leader_and_isr, produce, wait_for_isr};
+use crate::support::{Cluster, run, trash};
+
+/// Deletes `t`, and returns a verified plan that restores it from broker 2.
+async fn delete_and_plan(cluster: &Cluster) -> RestorePlan {
+    let client = cluster.client(1).await;
+    delete(&client, "t").await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let query = TrashQuery { topic: "t".to_owned(), is_dry_run: true, ..TrashQuery::default() };
+    let plan = client.invoke(RestoreTopic { query }).await.expect("a plan");
+    assert_eq!(plan.partitions[0].holders[0], 2);
+    plan
+}
+
+async fn commit(cluster: &Cluster, plan: RestorePlan) {
+    let controller = cluster.client_at(1, 9093).await;
+    controller.invoke(CommitRestore { plan }).await.expect("the topic is restored");
+    tokio::time::sleep(Duration::from_secs(1)).await;
+}
+
+async fn remove_last_record(cluster: &Cluster, broker: i32) {
+    let segment = segment_in_trash(cluster, broker, 2).await;
+    let file = cluster.disk(broker).open(&segment, OpenMode::WriteExisting).expect("it exists");
+    file.truncate(0).expect("no fault");
+}
+
+#[test]
+fn a_copy_that_is_damaged_after_its_verification_truncates_no_other() {
+    for base in 0..3 {
+        run(async {
+            let cluster = start(&[2, 3, 4]).await;
+            let plan = delete_and_plan(&cluster).await;
+            let segment = segment_in_trash(&cluster, 2, base).await;
+            match base {
+                2 => cluster.disk(2).flip(&segment, POSITIONS[3], 1).expect("it exists"),
+                _ => cluster.disk(2).remove_file(&segment).expect("it exists"),
+            }
+            commit(&cluster, plan).await;
+            wait_for_isr(&cluster.client(1).await, "t", "3 [2, 3, 4]").await;
+            check_restored(&cluster, 2).await;
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn the_other_replicas_serve_the_topic_if_its_source_crashes_or_hangs() {
+    for hangs in [false, true] {
+        run(async {
+            let mut cluster = start(&[2, 3, 4]).await;
+            let plan = delete_and_plan(&cluster).await;
+            match hangs {
+                true => cluster.hang_disk(2, Duration::from_secs(60)),
+                false => cluster.kill(2),
+            }
+            commit(&cluster, plan).await;
+            wait_for_isr(&cluster.client(1).await, "t", "3 [3, 4]").await;
+            check_served(&cluster, "t", 3).await;
+            assert_eq!(produce(&cluster.client(3).await, "t", -1, batch(&["a"], None)).await, Ok(3));
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn the_election_waits_for_brokers_that_are_slow_to_open_their_copies() {
+    run(async {
+        let cluster = start(&[2, 3]).await;
+        let plan = delete_and_plan(&cluster).await;
+        remove_last_record(&cluster, 2).await;
+        // A log query times out after 5 s.
+        for broker in [2, 3, 4] {
+            cluster.hang_disk(broker, Duration::from_secs(7));
+        }
+        commit(&cluster, plan).await;
+        wait_for_isr(&cluster.client(1).await, "t", "3 [2, 3]").await;
+        check_served(&cluster, "t", 3).await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn restored_records_that_the_leader_lacks_do_not_expire() {
+    run(async {
+        let mut cluster = start(&[2, 3]).await;
+        let client = cluster.client(1).await;
+        let plan = delete_and_plan(&cluster).await;
+        let segment = segment_in_trash(&cluster, 3, 2).await;
+        cluster.disk(3).flip(&segment, POSITIONS[3], 1).expect("it exists");
+        cluster.stop(2).await;
+        commit(&cluster, plan).await;
+        wait_for_isr(&client, "t", "3 [3]").await;
+        cluster.boot(2).await;
+        wait_for_isr(&client, "t", "3 [2, 3]").await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        let entries = trash::describe(&client).await;
+        assert!(entries.contains(&"2 stray 2..3".to_owned()), "{entries:?}");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn an_unused_copy_is_not_erased_while_the_partition_is_offline() {
+    run(async {
+        let mut cluster = start(&[2, 3]).await;
+        let client = cluster.client(1).await;
+        let plan = delete_and_plan(&cluster).await;
+        remove_last_record(&cluster, 3).await;
+        cluster.stop(2).await;
+        commit(&cluster, plan).await;
+        client
+            .invoke(PurgeTrash { query: TrashQuery { topic: "t".to_owned(), ..TrashQuery::default() } })
+            .await
+            .expect("a purge");
+        assert!(leader_and_isr(&client, "t").await.starts_with("-1"));
+        assert_eq!(trash::describe(&client).await, ["3 topic-deleted 0..3"]);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn an_unused_copy_does_not_expire_after_an_unclean_election() {
+    run(async {
+        let cluster = start(&[2, 3]).await;
+        let client = cluster.client(1).await;
+        let plan = delete_and_plan(&cluster).await;
+        let segment = segment_in_trash(&cluster, 2, 2).await;
+        cluster.disk(2).flip(&segment, POSITIONS[3], 1).expect("it exists");
+        remove_last_record(&cluster, 3).await;
+        commit(&cluster, plan).await;
+        check_served(&cluster, "t", 2).await;
+        let entries = trash::describe(&client).await;
+        assert!(entries.contains(&"3 stray 0..3".to_owned()), "{entries:?}");
+        cluster.stop_all().await;
+    });
+}
