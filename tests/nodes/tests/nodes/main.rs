@@ -43,6 +43,7 @@ mod records;
 mod removals;
 mod repairs;
 mod replication;
+mod restored_leaders;
 mod restored_offsets;
 mod restored_partitions;
 mod restored_retention;
