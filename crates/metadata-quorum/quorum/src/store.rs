@@ -24,6 +24,7 @@ mod scan;
 mod segments;
 #[cfg(test)]
 mod tests;
+mod unapplied;
 
 use std::io;
 use std::ops::Range;
@@ -60,6 +61,7 @@ pub(crate) use read::LogRead;
 pub(crate) use recovery_point::FILE as RECOVERY_POINT_FILE;
 pub(crate) use scan::{ScanEnd, SegmentScan};
 pub(crate) use segments::{MetadataSegments, parse_name as segment_offset};
+use unapplied::UnappliedBatches;
 
 /// An offset and the entry that ends there, which is `None` at the beginning of the log.
 pub(crate) type RaftLogPosition = (Offset, Option<LogId>);
@@ -97,9 +99,8 @@ struct State {
     anchor: Option<SnapshotAnchor>,
     /// Offset before which no snapshot needs the log.
     needed_from: Offset,
-    /// The index after the entries that were read for the state machine.
-    applied_to: u64,
-    /// The indexes of the latest failed read for a follower.
+    unapplied: UnappliedBatches,
+    /// The indexes of Raft's latest failed read.
     failed_read: Option<Range<u64>>,
     /// Files written to since the last sync.
     dirty: Vec<Arc<dyn DiskFile>>,
@@ -364,6 +365,7 @@ impl State {
                 )));
             }
             let file = self.log.append(&bytes, &header)?;
+            self.unapplied.insert(entry.id.index(), bytes);
             if let Payload::Voters(membership) = &entry.payload {
                 // In Raft, a voter set takes effect when it is appended, even before it is committed.
                 self.voters = ids_of(membership);

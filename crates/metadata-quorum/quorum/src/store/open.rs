@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 use super::extent::is_damage;
 use super::quorum_state::{self, QuorumStateError};
 use super::segments::{MetadataSegments, SegmentsError};
+use super::unapplied::UnappliedBatches;
 use super::{RaftLogStore, Shared, State};
 use crate::options::Blocking;
 use crate::raft::types::{LogId, log_id};
@@ -46,6 +47,8 @@ pub(crate) enum RaftStoreError {
     Segments(#[from] SegmentsError),
     #[error(transparent)]
     QuorumState(#[from] QuorumStateError),
+    #[error(transparent)]
+    Read(io::Error),
     #[error("cannot write to {path}: {source}")]
     Io { path: PathBuf, source: io::Error },
     #[error(
@@ -61,7 +64,7 @@ impl RaftStoreError {
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Io { .. } | Self::Segments(SegmentsError::Io { .. }) => false,
-            Self::QuorumState(QuorumStateError::Io { source, .. }) => is_damage(source),
+            Self::Read(source) | Self::QuorumState(QuorumStateError::Io { source, .. }) => is_damage(source),
             Self::Segments(_) | Self::QuorumState(_) | Self::SnapshotMissing { .. } => true,
         }
     }
@@ -99,13 +102,15 @@ impl RaftLogStore {
         if let Some(vote) = &vote {
             log.check_epoch(quorum_state::epoch_of(vote))?;
         }
+        let first_unapplied = newest.map_or(log.map.first_index(), |anchor| anchor.index + 1);
+        let unapplied = UnappliedBatches::load(&log, first_unapplied).map_err(RaftStoreError::Read)?;
         let state = State {
             log,
             vote,
             purged,
             anchor: newest,
             needed_from,
-            applied_to: 0,
+            unapplied,
             failed_read: None,
             dirty: Vec::new(),
             waiting: Vec::new(),

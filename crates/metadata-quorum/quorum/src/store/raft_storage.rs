@@ -40,7 +40,7 @@ impl RaftLogReader<Types> for RaftLogStore {
         }
         match self.read_entries(from, to, CHUNK_BYTES) {
             Ok((entries, _)) => Ok(entries),
-            Err(error) => self.handle_failed_read(from, to).map(|entry| vec![entry]).ok_or(error),
+            Err(error) => self.entry_without_batch(from).map(|entry| vec![entry]).ok_or(error),
         }
     }
 
@@ -64,7 +64,7 @@ impl RaftLogReader<Types> for RaftLogStore {
             }
             match store.read_entries(next, to, CHUNK_BYTES) {
                 Ok((entries, after)) => {
-                    store.lock().applied_to = after;
+                    store.lock().unapplied.remove_before(after);
                     let mut ready = entries.into_iter();
                     let entry = ready.next()?;
                     Some((Ok(entry), (store, after, to, ready)))
@@ -141,6 +141,7 @@ impl RaftLogStorage<Types> for RaftLogStore {
                 from >= state.purged.map_or(0, |purged| purged.index() + 1),
                 "a purged entry was truncated"
             );
+            state.unapplied.truncate_from(from);
             state.log.truncate_from(from)
         })
         .await
@@ -161,6 +162,7 @@ impl RaftLogStorage<Types> for RaftLogStore {
                 let purged_to = state.log.map.end_of(upto.index()).unwrap_or(Offset::ZERO);
                 state.log.delete_before(state.needed_from.min(purged_to))?;
             }
+            state.unapplied.remove_before(upto.index() + 1);
             state.purged = state.purged.max(Some(upto));
             Ok(())
         })
@@ -169,24 +171,20 @@ impl RaftLogStorage<Types> for RaftLogStore {
 }
 
 impl RaftLogStore {
-    /// Requests a repair, and returns entry `from` without its batch, if a snapshot can replace it.
+    /// Returns the substitute for an applied entry that cannot be read.
     ///
     /// A read error stops openraft, and a read that waits prevents the purge. The transport fails to send this entry
     /// instead, so openraft retries until it can send the snapshot.
-    fn handle_failed_read(&self, from: u64, to: u64) -> Option<Entry> {
-        let mut state = self.lock();
-        let is_applied = from < state.applied_to || state.anchor.is_some_and(|anchor| from <= anchor.index);
-        let epoch = state.log.map.get(from).filter(|_| is_applied)?.epoch;
-        state.failed_read = Some(from..to);
-        self.request_verification();
-        Some(Entry { id: log_id(epoch, from), payload: Payload::Blank, batch: None })
+    fn entry_without_batch(&self, index: u64) -> Option<Entry> {
+        let epoch = self.lock().log.map.get(index)?.epoch;
+        Some(Entry { id: log_id(epoch, index), payload: Payload::Blank, batch: None })
     }
 
     /// Repeats the latest failed read, and describes its error. Unlike a verification, it uses the page cache.
     pub(crate) fn repeat_failed_read(&self) -> Option<String> {
         let failed = self.lock().failed_read.clone()?;
         let (from, to) = Some(self.visible(failed)).filter(|(from, to)| from < to)?;
-        self.read_entries(from, to, CHUNK_BYTES).err().map(|error| error.to_string())
+        self.read_stored(from, to, CHUNK_BYTES).err().map(|error| error.to_string())
     }
 
     /// The part of `range` that Raft can see.
@@ -206,7 +204,20 @@ impl RaftLogStore {
     }
 
     /// Reads entries from `from` on, up to `bytes_max` but at least one. Also returns the index after them.
+    ///
+    /// A failed read requests a repair, and returns unapplied entries from memory.
     fn read_entries(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<(Vec<Entry>, u64)> {
+        self.read_stored(from, to, bytes_max).or_else(|error| {
+            let mut state = self.lock();
+            state.failed_read = Some(from..to);
+            self.request_verification();
+            let entries = decode_entries(from, &state.unapplied.read(from..to, bytes_max).ok_or(error)?)?;
+            let after = from + entries.len() as u64;
+            Ok((entries, after))
+        })
+    }
+
+    fn read_stored(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<(Vec<Entry>, u64)> {
         let extent = self.lock().log.extent(from, to, bytes_max);
         let Some((extent, after)) = extent else {
             return Err(io::Error::other(format!("entry {from} is not in the log")));

@@ -272,6 +272,37 @@ fn leader_that_cannot_read_an_entry_for_a_follower_sends_a_snapshot() {
     }
 }
 
+/// No other voter has the entry, so the damaged one must also replicate it.
+#[test]
+fn voter_keeps_running_when_an_entry_is_damaged_before_it_is_applied() {
+    for is_restarted in [false, true] {
+        run(async {
+            let (mut cluster, [at, first, second]) = cluster_with(QuorumTuning::default(), false, 5).await;
+            let (_, epoch) = cluster.leader().await;
+            cluster.kill(first).await;
+            cluster.kill(second).await;
+            let append = quorum_at(&cluster, at).append(epoch, None, vec![record(5)]);
+            assert!(timeout(Duration::from_millis(50), append).await.is_err());
+            if is_restarted {
+                cluster.kill(at).await;
+                cluster.start_node(at).await;
+            }
+            let disk = cluster.nodes[at].disk.clone();
+            let len = disk.file_len(&Path::new(LOG).join("00000000000000000000.log")).expect("it exists");
+            LogFault::Flip(len - 1, 1).apply(&disk);
+            cluster.start_node(first).await;
+            sleep(Duration::from_secs(30)).await;
+            cluster.check_equal(&(0..=5).collect::<Vec<i64>>());
+            let quorum = quorum_at(&cluster, at);
+            assert_eq!((quorum.damage(), quorum.current().failure, copies(&disk).len()), (None, None, 1));
+            cluster.start_node(second).await;
+            cluster.kill(at).await;
+            check_rejoins(&mut cluster, at, 6).await;
+            assert_eq!(copies(&disk).len(), 1);
+        });
+    }
+}
+
 #[test]
 fn leader_replicates_a_rolled_back_log_again() {
     run(async {
