@@ -75,7 +75,10 @@ impl UncleanElection<'_> {
         let end = logs.iter().find(|(node, _)| *node == best)?.1?;
         let equal = logs.iter().filter(|(node, it)| holders.contains(node) && *it == Some(end));
         let mut isr = Vec::from_iter(equal.map(|(node, _)| *node));
-        isr.sort_by_key(|node| (self.is_degraded(*node), node.get() != restore.broker_id));
+        let damaged = self.partition.damaged_replicas();
+        isr.sort_by_key(|node| {
+            (self.is_degraded(*node), damaged.contains(node), node.get() != restore.broker_id)
+        });
         if self.partition.is_reassigning() {
             // The expansion of the ISR then completes the reassignment.
             isr.truncate(1);

@@ -14,7 +14,7 @@ use model::NodeId;
 
 use super::UncleanElection;
 use crate::fence::TopicElectionConfig;
-use crate::partition_change::PartitionChangeConfig;
+use crate::partition_change::{PartitionChangeConfig, pending_restore};
 use crate::replica_logs::ReportedLogEnd;
 
 /// The time after a broker's return for which failed queries are repeated. It exceeds the session of a broker that has
@@ -81,9 +81,9 @@ impl UncleanElection<'_> {
         logs
     }
 
-    /// Returns the replicas that are complete unless their disks were rolled back.
+    /// Returns the replicas that are complete unless their disks were rolled back. The source of a restore may not be.
     fn members(&self) -> Vec<NodeId> {
-        if self.is_recovering() && !self.rules().elr_enabled {
+        if pending_restore(self.partition).is_some() || (self.is_recovering() && !self.rules().elr_enabled) {
             return Vec::new();
         }
         self.partition.isr.iter().chain(self.partition.elr.iter()).copied().collect()

@@ -13,7 +13,7 @@ use wire::inventory;
 use wire::messages::{BrokerRegistrationRequest, from_wire_uuid};
 
 use crate::fence::{LostTails, suspend_commits};
-use crate::partition_change::{DataLoss, ids};
+use crate::partition_change::{DataLoss, ids, pending_restore};
 use crate::view::{ControllerView, TopicIdPartition};
 
 /// Adds the marks to `records`, which remove the previous incarnation of `node`. `missing` lists the logs that it lacks.
@@ -48,7 +48,9 @@ pub(super) fn mark_replicas(
             LostTails::All(outdated) => (outdated.contains(&id), true),
             LostTails::Only(damaged) => (false, damaged.contains(&id)),
         };
-        if partition.replicas.len() == 1 || missing.contains(&id) || is_outdated {
+        // The first election after a restore compares the opened logs, and this copy may still be in the trash.
+        let is_restoring = pending_restore(partition).is_some();
+        if partition.replicas.len() == 1 || missing.contains(&id) || is_outdated || is_restoring {
             continue;
         }
         let no_op =

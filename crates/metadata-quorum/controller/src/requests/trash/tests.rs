@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use model::{ErrorCode, NodeId, PartitionIndex, Timestamp};
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
+use record_schemas::metadata::PartitionChangeRecord;
 use record_schemas::metadata::deleted_state::{ERASED, RESTORABLE, RESTORED};
 use wire::messages::{DeleteTopicsRequest, topic};
 
@@ -143,6 +144,7 @@ fn a_restored_partition_elects_its_leader_by_the_opened_logs() {
         ("", "", "1=7/9 2=7/4 3=7/9 4=/0", "1,3"),
         ("", "", "1=7/7 2=7/4 3=7/8 4=/0", "3 unclean"),
         ("", "", "1=/0 2=7/4 3=/0 4=7/6", "4 unclean"),
+        ("", "", "1=7/7 3=7/8", "3 unclean"),
         ("", "", "", "2"),
         ("2", "", "1=7/9 3=7/9", "1,3"),
         ("2", "", "1=7/7 3=7/8", "3 unclean"),
@@ -164,6 +166,19 @@ fn a_restored_partition_elects_its_leader_by_the_opened_logs() {
             cluster.recover(logs);
             assert_eq!(election(&cluster), expected, "{settings}: fenced {fenced}, behind {behind}, {logs}");
         }
+    }
+}
+
+#[test]
+fn a_restored_partition_prefers_an_intact_copy_to_its_damaged_source() {
+    for (logs, expected) in [("1=7/9 2=7/9 3=7/9", "1,3,2"), ("1=7/8 2=7/9 3=7/8", "2")] {
+        let mut cluster = restore_from_second("");
+        let topic_id = cluster.image.topic("u").expect("it is restored").id;
+        let damage =
+            PartitionChangeRecord { topic_id, damaged_replicas: Some(vec![2]), ..Default::default() };
+        cluster.replay(&[damage.into()]);
+        cluster.recover(logs);
+        assert_eq!(election(&cluster), expected);
     }
 }
 

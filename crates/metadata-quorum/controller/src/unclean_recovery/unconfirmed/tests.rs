@@ -4,16 +4,18 @@ use std::time::Duration;
 
 use metadata::PartitionRegistration;
 use model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, TopicPartition, Uuid};
+use private_rpc::diagnosis::{RestorePlan, RestoredPartition};
 use wire::broker_health::HealthReport;
 use wire::inventory::{Coverage, Inventory, ReportedLogEnd};
 use wire::messages::broker_registration_request::Feature;
 use wire::messages::{
-    BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, ElectLeadersRequest, text, to_wire_uuid,
+    BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, DeleteTopicsRequest, ElectLeadersRequest,
+    text, to_wire_uuid, topic,
 };
 
 use super::REPORT_WAIT;
 use crate::fence::{fence, fence_one_expired, unfence};
-use crate::requests::{elect_leaders, heartbeat, register_broker};
+use crate::requests::{delete_topics, elect_leaders, heartbeat, register_broker, trash};
 use crate::testing::{TestCluster, broker_epoch, cluster, directory, topic_id};
 
 /// Broker 1 has a rolled-back disk.
@@ -27,7 +29,7 @@ fn healthy(elr: u8, min_isr: u8) -> TestCluster {
 }
 
 fn partition(cluster: &TestCluster) -> &PartitionRegistration {
-    cluster.image.partition(topic_id("t"), PartitionIndex::new(0)).expect("exists")
+    cluster.image.topic("t").and_then(|it| it.partition(PartitionIndex::new(0))).expect("exists")
 }
 
 /// Applies an event like `f1`: broker 1 is `f`enced or `u`nfenced, or registers after a `c`lean stop, a `k`ill or a
@@ -230,4 +232,33 @@ fn hung_leader_gives_way_to_the_most_advanced_unconfirmed_elr_member() {
     assert_eq!(run(&mut healthy(1, 2), "f3 k2@10 u2 h1 h1", ""), "2");
     assert_eq!(run(&mut healthy(1, 2), "k2@10 u2 k3@20 h1 h1", ""), "1");
     assert_eq!(run(&mut healthy(1, 2), "k2@10 u2 k3@20 u3 h1 h1", ""), "3");
+}
+
+#[test]
+fn a_rolled_back_source_of_a_restore_is_compared_with_all_copies() {
+    for (elr, min_isr) in [(0, 1), (0, 2), (1, 1), (1, 2)] {
+        let mut cluster = healthy(elr, min_isr);
+        let request = DeleteTopicsRequest::default().with_topic_names(vec![topic("t")]);
+        let deletion = delete_topics::decide(&cluster.view(), (5, "User:a"), &request);
+        cluster.apply(deletion);
+        let (holders, entry_id) = (vec![1, 2, 3], "e".to_owned());
+        let copy =
+            RestoredPartition { holders, entry_id, leader_epoch: 5, end_offset: 20, ..Default::default() };
+        let plan = RestorePlan {
+            topic: "t".to_owned(),
+            topic_id: topic_id("t"),
+            target: "t".to_owned(),
+            is_deleted_topic: true,
+            partitions: vec![copy],
+            ..Default::default()
+        };
+        let restore = trash::decide_restore(&cluster.view(), &plan).expect("it is restorable");
+        cluster.apply(restore);
+        ["f1", "k1@10", "u1"].into_iter().for_each(|event| apply(&mut cluster, event));
+        cluster.recover(LOGS);
+        let restored = partition(&cluster);
+        assert_eq!(restored.leader, Some(NodeId::new(2)), "{elr} {min_isr}");
+        assert!(restored.unconfirmed().is_empty());
+        assert!(!restored.is_ahead_of_restarted_leader(LeaderEpoch::new(5), Offset::new(20)));
+    }
 }
