@@ -39,6 +39,7 @@ fn a_run_with_damage_replays_bit_for_bit() {
 fn bugs_of_verification_and_repair_are_caught() {
     let mutants = [
         Mutant::ReadSkipsDamage,
+        Mutant::ChecksumUnchecked,
         Mutant::UnsyncedSegmentListed,
         Mutant::RepairDigestUnchecked,
         Mutant::UploadUnverified,
