@@ -46,6 +46,8 @@ pub enum FaultKind {
     TieringUnset,
     /// A local segment, or its end, is missing.
     SegmentMissing,
+    /// A gap between segments may be compaction or a loss, and the replicas that can decide it are unavailable.
+    GapUndecided,
     /// The log that the only replica last served is missing, or the trash entry of a restored leader.
     Superseded,
     /// Deletions in the topic are due, and wait for the operator's confirmation after a migration.
@@ -256,6 +258,11 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
             range.end.plus(-1)
         );
         found.push((FaultKind::ReplicasDiffer, error, None));
+    }
+    if let Some(gap) = log.held_segments().find_map(|(_, gap)| gap) {
+        let (start, last) = (gap.offsets.start, gap.offsets.end.plus(-1));
+        let error = format!("the records from offset {start} to {last} were either compacted or lost");
+        found.push((FaultKind::GapUndecided, error, None));
     }
     if state.lacks_oldest_records() {
         let error =

@@ -6,6 +6,9 @@
 //!
 //! A damaged log keeps its start and end offsets, and accepts appends. Reads stop before damage, and fail at it.
 //! They also fail at a [`Gap`] that nothing has explained.
+//!
+//! Two checks cover offsets that no manifest lists: [`crate::Log::lacks_oldest_segments`] before the first segment, and
+//! [`crate::Log::verified_end_offset`] among the unsynced batches.
 
 use std::path::{Path, PathBuf};
 

@@ -65,6 +65,8 @@ pub mod fault_kind {
     pub const REPLICAS_DIFFER: i8 = 16;
     /// A reassignment, a copy or a move between log directories waits for this log.
     pub const MOVE_WAITING: i8 = 17;
+    /// A gap between segments may be compaction or a loss, and the replicas that can decide it are unavailable.
+    pub const GAP_UNDECIDED: i8 = 18;
 }
 
 impl MirrorPartitionStatus {

@@ -6,7 +6,12 @@ use serde_json::{Value, json};
 
 use crate::output;
 
-const KINDS: [i8; 3] = [fault_kind::CORRUPT, fault_kind::SEGMENT_MISSING, fault_kind::REPLICAS_DIFFER];
+const KINDS: [i8; 4] = [
+    fault_kind::CORRUPT,
+    fault_kind::SEGMENT_MISSING,
+    fault_kind::GAP_UNDECIDED,
+    fault_kind::REPLICAS_DIFFER,
+];
 
 /// Returns the lines and the JSON for one partition or for all.
 pub(super) fn describe(

@@ -43,8 +43,12 @@ pub async fn find(
     let Some(first) = manifest.segments().iter().find(|segment| segment.max_timestamp >= target) else {
         return Ok(None);
     };
-    if time.is_none() && find_local(plane, partition, None).await.is_some_and(|it| it.timestamp > newest) {
-        return Ok(None);
+    if time.is_none() {
+        // If the local search fails, the caller repeats it and returns its error.
+        let found = find_local(plane, partition, None).await;
+        if !found.is_ok_and(|it| it.is_none_or(|it| it.timestamp <= newest)) {
+            return Ok(None);
+        }
     }
     // A segment of another leader can overlap the start of the local log.
     let has_fallback = first.end > local && is_within_local_log(plane, partition, Some(target)).await;
@@ -90,24 +94,23 @@ async fn is_within_local_log(
     partition: &Arc<Partition>,
     time: Option<Timestamp>,
 ) -> bool {
-    let first = find_local(plane, partition, Some(Timestamp::new(0))).await;
+    let first = find_local(plane, partition, Some(Timestamp::new(0))).await.ok().flatten();
     first.is_some_and(|first| time.is_none_or(|time| first.timestamp < time))
 }
 
-/// An unreadable log is reported by the search of the local log that follows.
 async fn find_local(
     plane: &PlaneState,
     partition: &Arc<Partition>,
     time: Option<Timestamp>,
-) -> Option<TimestampAndOffset> {
+) -> Result<Option<TimestampAndOffset>, log::LogError> {
     let partition = partition.clone();
     let search = move || {
         partition.prefetch(|outline| outline.prefetch_timestamp(time));
         let mut state = partition.peek();
-        let log = state.log.as_mut()?;
+        let Some(log) = &mut state.log else { return Ok(None) };
         match time {
-            Some(time) => log.find_timestamp(time).ok()?,
-            None => log.find_max_timestamp().ok()?,
+            Some(time) => log.find_timestamp(time),
+            None => log.find_max_timestamp(),
         }
     };
     plane.options.blocking.run(search).await

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::{Operation, RequestContext, Resource};
-use log::TimestampAndOffset;
+use log::{LogError, TimestampAndOffset};
 use metadata::Image;
 use model::{ErrorCode, LeaderEpoch, NodeId, Offset, Timestamp};
 use wire::list_offsets::{EARLIEST, LATEST};
@@ -127,7 +127,9 @@ fn list(
                     return Ok(replica_log_end(&partition, data)?);
                 }
                 lookup(plane, &partition, data, version, isolation, remote_results).inspect_err(|error| {
-                    if error.code() == ErrorCode::KafkaStorageError {
+                    if let ListOffsetsError::Partition(PartitionError::Log(LogError::UnexplainedGap { .. })) = error {
+                        plane.handle_gap(&partition);
+                    } else if error.code() == ErrorCode::KafkaStorageError {
                         tracing::warn!(partition = %partition.name, %error, "cannot search the log for an offset");
                     }
                 })

@@ -19,10 +19,11 @@ const REST_FIX: &str = "fix the problems above, and check again";
 const OBSERVATION_MAX_MS: i64 = 60_000;
 
 /// The code and the description of each kind of fault.
-const FAULTS: [(i8, &str, &str); 9] = [
+const FAULTS: [(i8, &str, &str); 10] = [
     (fault_kind::CORRUPT, "log-corrupt", "is corrupt"),
     (fault_kind::REPLICAS_DIFFER, "replicas-differ", "differs from another intact replica"),
     (fault_kind::SEGMENT_MISSING, "segment-missing", "lacks a segment or its end"),
+    (fault_kind::GAP_UNDECIDED, "gap-undecided", "has a gap that must be compared with another replica"),
     (
         fault_kind::SUPERSEDED,
         "log-superseded",
@@ -194,7 +195,7 @@ fn check_faults(cluster: &ClusterObservation, node: &NodeObservation, report: &m
     let id = node.id;
     for (kind, code, state) in FAULTS {
         let mut add = |message, fix: &str| match kind {
-            fault_kind::UNCLEANABLE | fault_kind::REMOTE_DIVERGED => {
+            fault_kind::UNCLEANABLE | fault_kind::REMOTE_DIVERGED | fault_kind::GAP_UNDECIDED => {
                 report.warn((Check::Records, code), &[id], message, fix);
             }
             _ => report.error((Check::Records, code), &[id], message, fix),
@@ -249,6 +250,11 @@ fn fault_fix(cluster: &ClusterObservation, node: &NodeObservation, fault: &Repli
              from a backup as in docs/operations/repair.md. Without a backup, `kastle replicas accept-loss \
              {topic}:{partition} --dry-run` shows the lost offsets"
         ),
+        (fault_kind::GAP_UNDECIDED, _) => format!(
+            "start the other brokers of {topic}-{partition}, with their disks: they may have these records. Consumers, \
+             uploads and compaction can wait until then. If a broker cannot return, see \"Gaps between segments\" in \
+             docs/operations/repair.md"
+        ),
         (fault_kind::TIERING_UNSET, _) => format!(
             "set the topic's retention.ms and retention.bytes again, and then run `kastle topics alter {topic} --set \
              remote.storage.enable=true`. If you disabled tiering on purpose, set it to false"
@@ -273,8 +279,13 @@ fn fault_fix(cluster: &ClusterObservation, node: &NodeObservation, fault: &Repli
 /// Returns another broker in the ISR that is healthy, and reports that its replica has no fault.
 fn intact_replica(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Option<i32> {
     let is_intact = |node: &&NodeObservation| {
-        let kinds =
-            [fault_kind::OFFLINE, fault_kind::CORRUPT, fault_kind::SEGMENT_MISSING, fault_kind::UNCLEANABLE];
+        let kinds = [
+            fault_kind::OFFLINE,
+            fault_kind::CORRUPT,
+            fault_kind::SEGMENT_MISSING,
+            fault_kind::GAP_UNDECIDED,
+            fault_kind::UNCLEANABLE,
+        ];
         let mut faults = kinds.into_iter().flat_map(|kind| node.faults(kind));
         // A broker whose disk hangs does not list its faults.
         let lists_faults = node.facts.as_ref().is_ok_and(|facts| {

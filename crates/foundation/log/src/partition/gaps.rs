@@ -1,4 +1,4 @@
-//! Stops reads, uploads, compaction, copies and repairs at a gap that the manifest does not explain.
+//! Stops reads, lookups, uploads, compaction, copies and repairs at a gap that the manifest does not explain.
 //!
 //! Only a closed, unlisted segment can end with such a gap. Its hold ends when it is found to have none, or when a
 //! verification lists the segment or records the gap as damage.
@@ -65,6 +65,18 @@ impl Log {
         let range = self.segment_range(&(offsets.start.max(self.start_offset)..offsets.end));
         let gap = self.segments[range].iter().find_map(|it| it.gap_hold.as_ref()?.undecided.as_ref());
         gap.map_or(Ok(()), |it| Err(self.gap_error(it.offsets.end)))
+    }
+
+    /// Fails if a consumer would stop at a gap below `end`.
+    pub(super) fn check_gaps_passable(&mut self, end: Offset) -> Result<(), LogError> {
+        for index in self.segment_range(&(self.start_offset..end)) {
+            let gap_end = self.segment_end(index);
+            let is_held = self.segments[index].gap_hold.as_ref().is_some_and(|it| !it.is_passable);
+            if is_held && gap_end <= end && self.find_batch(index, gap_end.plus(-1))?.0.is_none() {
+                return Err(self.gap_error(gap_end));
+            }
+        }
+        Ok(())
     }
 
     /// Fails if the oldest segments are missing, and another replica may have them.

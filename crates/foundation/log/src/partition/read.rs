@@ -220,18 +220,19 @@ impl Log {
     /// Returns the first record with a timestamp at or after `timestamp`.
     pub fn find_timestamp(&mut self, timestamp: Timestamp) -> Result<Option<TimestampAndOffset>, LogError> {
         let found = self.find_readable_timestamp(timestamp)?;
-        self.check_no_damage_since(timestamp, found.map_or(self.end_offset, |it| it.offset))?;
+        self.check_complete_since(timestamp, found.map_or(self.end_offset, |it| it.offset))?;
         Ok(found)
     }
 
-    /// Fails if a damaged record below `end` may have a timestamp at or after `timestamp`.
-    fn check_no_damage_since(&self, timestamp: Timestamp, end: Offset) -> Result<(), LogError> {
+    /// Fails if damage or an unexplained gap below `end` may hide a timestamp at or after `timestamp`.
+    fn check_complete_since(&mut self, timestamp: Timestamp, end: Offset) -> Result<(), LogError> {
         let reaches = |base| {
             self.segments[self.segment_index(base)].summary.is_none_or(|it| it.max_timestamp >= timestamp)
         };
         self.damage_in(self.start_offset..end)
             .find(|it| reaches(it.segment))
-            .map_or(Ok(()), |it| Err(self.damage_error(it)))
+            .map_or(Ok(()), |it| Err(self.damage_error(it)))?;
+        self.check_gaps_passable(end)
     }
 
     fn find_readable_timestamp(
@@ -273,7 +274,7 @@ impl Log {
             .filter_map(|segment| segment.max_timestamp)
             .map(|entry| entry.timestamp)
             .max();
-        self.check_no_damage_since(
+        self.check_complete_since(
             Timestamp::new(newest.map_or(0, |it| it.get().saturating_add(1))),
             self.end_offset,
         )?;

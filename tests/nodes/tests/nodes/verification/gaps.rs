@@ -4,6 +4,9 @@ use ::records::batch::{BatchBuilder, NewRecord};
 use model::{LeaderEpoch, Timestamp};
 
 use super::*;
+use crate::support::records::offset_at;
+
+const FIRST_TIMESTAMP: i64 = 1_700_000_000_000;
 
 /// Returns a cluster in which only node 2 runs a replica of `t`. It lacks its manifest and the second of `keys`.
 async fn start_with_gap(keys: [&str; 3]) -> (Cluster, WireUuid) {
@@ -17,9 +20,9 @@ async fn start_with_gap(keys: [&str; 3]) -> (Cluster, WireUuid) {
     ];
     create_on(&client, "t", &[2, 3], &configs).await;
     wait_for_isr(&client, "t", "2 [2, 3]").await;
-    for key in keys.map(|it| Some(it.as_bytes())) {
+    for (time, key) in (FIRST_TIMESTAMP..).zip(keys.map(|it| Some(it.as_bytes()))) {
         let (mut builder, mut bytes) = (BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0)), Vec::new());
-        let timestamp = Timestamp::new(1_700_000_000_000);
+        let timestamp = Timestamp::new(time);
         builder.push(&NewRecord { timestamp, key, value: key, ..NewRecord::default() });
         builder.finish(&mut bytes).expect("no codec");
         assert!(produce(&client, "t", -1, bytes.into()).await.is_ok());
@@ -64,5 +67,20 @@ fn a_replica_that_stays_down_delays_a_compacted_log_for_a_limited_time() {
         sleep(Duration::from_secs(300)).await;
         let report = verify(&cluster).await;
         assert!(report.damage.is_empty() && report.skipped.iter().all(|it| it.broker == 3), "{report:?}");
+    });
+}
+
+#[test]
+fn an_undecided_gap_is_a_fault_and_delays_a_lookup_like_a_fetch() {
+    run(async {
+        let (mut cluster, _) = start_with_gap(["a", "b", "b"]).await;
+        let client = cluster.client(2).await;
+        assert_eq!(offset_at(&client, "t", FIRST_TIMESTAMP).await, 0);
+        assert_eq!(offset_at(&client, "t", FIRST_TIMESTAMP + 1).await, -1);
+        assert_eq!(offset_at(&client, "t", FIRST_TIMESTAMP + 1).await, 2);
+        assert_eq!(faults(&cluster, 2).await, [fault_kind::GAP_UNDECIDED]);
+        cluster.boot(3).await;
+        sleep(Duration::from_secs(60)).await;
+        assert!(faults(&cluster, 2).await.is_empty());
     });
 }

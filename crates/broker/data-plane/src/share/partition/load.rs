@@ -177,8 +177,12 @@ async fn find_local(
         this.partition.prefetch(|outline| outline.prefetch_timestamp(Some(time)));
         let mut replica = this.partition.write();
         let (log, _) = replica.as_leader_in(Some(this.epoch)).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-        let found = log.find_timestamp(time).map_err(|error| error.code())?;
-        Ok(found.map(|found| found.offset))
+        let found = log.find_timestamp(time);
+        drop(replica);
+        if let Err(log::LogError::UnexplainedGap { .. }) = found {
+            this.plane.handle_gap(&this.partition);
+        }
+        Ok(found.map_err(|error| error.code())?.map(|found| found.offset))
     };
     share_partition.plane.options.blocking.run(work).await
 }

@@ -124,6 +124,7 @@ fn fault(image: &Image, fault: data_plane::ReplicaFault) -> ReplicaFault {
             FaultKind::RemoteDiverged => fault_kind::REMOTE_DIVERGED,
             FaultKind::TieringUnset => fault_kind::TIERING_UNSET,
             FaultKind::SegmentMissing => fault_kind::SEGMENT_MISSING,
+            FaultKind::GapUndecided => fault_kind::GAP_UNDECIDED,
             FaultKind::Superseded => fault_kind::SUPERSEDED,
             FaultKind::DeletionHeld => fault_kind::DELETION_HELD,
             FaultKind::RemovalWaiting => fault_kind::REMOVAL_WAITING,

@@ -44,6 +44,21 @@ fn a_gap_is_not_crossed_until_it_is_explained_once() {
 }
 
 #[test]
+fn a_lookup_by_timestamp_stops_at_the_same_gaps_as_a_consumer() {
+    let mut log = without_segment(&MemDisk::new(), 20);
+    let find =
+        |log: &mut Log, time| log.find_timestamp(Timestamp::new(time)).map(|it| it.map(|it| it.offset.get()));
+    assert_eq!(find(&mut log, 19).expect("the first segment has a hold, but no gap"), Some(19));
+    // Timestamps need not ascend, so the gap may have any of them.
+    for time in [25, 35, 99] {
+        assert!(matches!(find(&mut log, time), Err(LogError::UnexplainedGap { .. })), "{time}");
+    }
+    assert!(matches!(log.find_max_timestamp(), Err(LogError::UnexplainedGap { .. })));
+    log.pass_compacted_gaps(Offset::new(30));
+    assert_eq!(find(&mut log, 25).expect("the gap is passable"), Some(30));
+}
+
+#[test]
 fn an_explained_empty_segment_is_not_held_after_a_restart() {
     let disk = MemDisk::new();
     let log = without_segment(&disk, 10);
