@@ -257,8 +257,8 @@ impl WorkingImage {
     pub(super) fn run_unclean_elections(&mut self) -> Vec<QueuedControllerRequest> {
         let plan = self.recovery.plan(&self.view());
         let (elections, requests) = self.recovery.start(plan, &self.image);
-        let partitions = self.apply_event(elections);
-        if partitions > 0 {
+        let partitions = elections.records.iter().filter(|it| is_unclean_election(it)).count();
+        if self.apply_event(elections) > 0 && partitions > 0 {
             tracing::warn!(
                 partitions,
                 "controller: elected leaders that may lack committed records; `kastle explain` shows the compared logs"

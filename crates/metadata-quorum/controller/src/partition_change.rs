@@ -90,8 +90,11 @@ impl<'a> PartitionChangeBuilder<'a> {
         let before = self.before;
         let can_lead = |node| before.directory(node).is_some_and(|dir| acceptable(node, dir));
         let is_replaced = self.replace_lost_isr(&can_lead);
-        // The ISR member of an offline partition is not known to be complete while it is recovering.
-        let is_isr_unproven = is_replaced || (self.recovering && before.leader.is_none());
+        let awaits_logs = pending_restore(before).is_some();
+        // Without ELR, the ISR member of an offline partition is not known to be complete while it is recovering.
+        let is_isr_unproven = is_replaced
+            || awaits_logs
+            || (!self.rules.elr_enabled && self.recovering && before.leader.is_none());
         let mut elr = self.target_elr();
         let last_known_elr = self.target_last_known_elr(&elr, &can_lead);
         let directory = |node| self.directory(node).unwrap_or_else(|| default_dir(node));
@@ -100,7 +103,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         // return.
         let last_known = last_known.filter(|_| before.leader.is_none_or(|leader| self.is_recreated(leader)));
         let isr: &[NodeId] = if is_isr_unproven { &[] } else { &self.isr };
-        let eligible: &[NodeId] = if pending_restore(before).is_some() { &[] } else { &elr };
+        let eligible: &[NodeId] = if awaits_logs { &[] } else { &elr };
         let (replicas, degraded) = (&self.replicas, &self.rules.degraded);
         let candidates =
             Candidates { replicas, isr, elr: eligible, leader: before.leader, last_known, degraded };

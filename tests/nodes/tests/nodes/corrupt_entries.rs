@@ -19,7 +19,7 @@ pub const POSITIONS: [u64; 4] = [6, 10, 14, 67];
 
 /// Writes three records to `t`, each in its own segment. Node 1 is the controller, and broker 2 leads.
 pub async fn start(replicas: &[i32]) -> Cluster {
-    let cluster = Cluster::start_with(1, 4).await;
+    let cluster = Cluster::start_configured(1, 4, "auto.leader.rebalance.enable=false\n").await;
     let leader = cluster.client(2).await;
     create_on(&leader, "t", replicas, &[("internal.segment.bytes", "100")]).await;
     wait_for_isr(&leader, "t", &format!("2 {replicas:?}")).await;
