@@ -80,6 +80,10 @@ fn check_deletions(kills: bool) -> Result<()> {
     operator.check("topics describe deleted", 1, "UNKNOWN_TOPIC_OR_PARTITION")?;
     operator.run("topics restore deleted")?;
     operator.check_records(&["deleted"], &deleted)?;
+    for id in 1..=3 {
+        let is_unclean = operator.cluster.node(id).log().contains("may lack committed records");
+        ensure!(kills || !is_unclean, "node {id} reports an unclean election");
+    }
     operator.check("topics describe deleted", 0, "retention.ms=123456789")?;
     operator.check("topics restore deleted", 1, "cannot restore deleted: ")?;
     operator.check("topics restore reused", 1, "--as")?;

@@ -4,15 +4,17 @@ use std::cell::Cell;
 use std::path::Path;
 use std::time::Duration;
 
+use apply_plan::restore::{InPlaceRestore, RestoreFallback};
 use disk::{Disk, MemDisk, OpenMode};
 use log::trash::{Disposal, Entry, Reason};
-use model::{Offset, PartitionIndex, Timestamp, TopicId, TrashCause, Uuid};
+use model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TrashCause, Uuid};
 use private_rpc::diagnosis::TrashQuery;
 use record_schemas::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
     RemoveTopicRecord, TopicDeletion, TopicOrigin, TopicRecord, TrashPurge,
 };
 
+use crate::apply::restore::{in_place, persist_restored};
 use crate::faults::FaultKind;
 use crate::tests::{Harness, TOPIC, batch, disk, partition, run, topic};
 use crate::trash::claims::RestoreClaims;
@@ -77,6 +79,26 @@ fn a_replica_does_not_lead_until_its_restore_succeeds() {
         disk.exhaust_descriptors_after(None);
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!((harness.roles(), start_offset(&harness)), (vec!["t-0 leads 1".to_owned()], Some(0)));
+        assert!(harness.data.stop().await);
+    });
+}
+
+#[test]
+fn the_work_on_a_restored_log_counts_as_progress() {
+    run(async {
+        let harness = follower_with_deleted_record(&disk()).await;
+        let (plane, key) = (&harness.data.plane, (TOPIC, PartitionIndex::new(0)));
+        plane.health.applier.take();
+        persist_restored(plane, &plane.partitions());
+        assert!(plane.health.applier.take());
+        let restore = InPlaceRestore {
+            key,
+            epoch: LeaderEpoch::new(1),
+            start: Offset::ZERO,
+            fallback: RestoreFallback::Lead,
+        };
+        assert!(in_place(plane, &plane.options.published.get(), &[restore]).await.is_empty());
+        assert!(plane.health.applier.take());
         assert!(harness.data.stop().await);
     });
 }
