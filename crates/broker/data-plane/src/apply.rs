@@ -61,6 +61,8 @@ pub struct MetadataApplier {
     backlog: LogDirBacklog<RemovedLog>,
     /// The replicas that are offline because a restore in place failed.
     unrestored: BTreeSet<PartitionKey>,
+    /// The replicas of restored topics that have no log yet, each with the time of its next attempt.
+    unopened: BTreeMap<PartitionKey, model::Millis>,
     incoming: IncomingMoves,
 }
 
@@ -85,7 +87,7 @@ impl MetadataApplier {
             }
         }
         let moving = loaded.iter().filter_map(|(name, log)| Some((name.clone(), log.moving_to?))).collect();
-        let (versioned, backlog, unrestored, incoming) = Default::default();
+        let (versioned, backlog, unrestored, unopened, incoming) = Default::default();
         Self {
             plane,
             fetchers,
@@ -97,6 +99,7 @@ impl MetadataApplier {
             versioned,
             backlog,
             unrestored,
+            unopened,
             incoming,
         }
     }
@@ -162,9 +165,10 @@ impl MetadataApplier {
         self.rename_as_strays(strays).await;
     }
 
-    /// Repeats the restores in place that failed.
+    /// Repeats the restores that failed.
     pub async fn retry_restores(&mut self) {
-        let failed = take(&mut self.unrestored);
+        let mut failed = take(&mut self.unrestored);
+        failed.extend(self.reopen_replicas().await);
         let hosted: Vec<_> = failed.into_iter().filter(|key| self.plane.partition(*key).is_some()).collect();
         if !hosted.is_empty() {
             self.execute(step::plan_roles(self.view(), hosted, BTreeSet::new())).await;

@@ -408,7 +408,7 @@ async fn wait_until_unfenced(plane: &PlaneState) -> bool {
     plane.stop.run_until_cancelled(completed).await.flatten().is_some()
 }
 
-/// Repeats failed restores in place until the node stops.
+/// Repeats failed restores until the node stops.
 async fn retry_restores(data: Weak<DataPlane>, plane: Arc<PlaneState>) {
     while plane.stop.run_until_cancelled(tokio::time::sleep(RESTORE_RETRY_INTERVAL)).await.is_some() {
         let Some(data) = data.upgrade() else { return };

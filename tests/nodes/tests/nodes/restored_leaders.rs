@@ -144,3 +144,23 @@ fn an_unused_copy_does_not_expire_after_an_unclean_election() {
         cluster.stop_all().await;
     });
 }
+
+#[test]
+fn a_replica_that_cannot_open_its_copy_retries_without_a_restart() {
+    for (replicas, failing, leader) in [(vec![2], 2, 2), (vec![2, 3], 2, 3), (vec![2, 3], 3, 2)] {
+        run(async {
+            let cluster = start(&replicas).await;
+            let plan = delete_and_plan(&cluster).await;
+            cluster.disk(failing).exhaust_descriptors_after(Some(0));
+            commit(&cluster, plan).await;
+            tokio::time::sleep(Duration::from_secs(15)).await;
+            cluster.disk(failing).exhaust_descriptors_after(None);
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            let client = cluster.client(1).await;
+            wait_for_isr(&client, "t", &format!("{leader} {replicas:?}")).await;
+            check_served(&cluster, "t", 3).await;
+            assert!(trash::entries(&client).await.is_empty());
+            cluster.stop_all().await;
+        });
+    }
+}

@@ -1,6 +1,7 @@
 //! Places new replicas, opens their logs on blocking threads, and adds them to the hosted partitions.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use apply_plan::placement::{
     self, DirLoad, DirProblem, FoldedNames, LocalDirs, LogOrigin, ReplicaPlacement, StartupLog,
@@ -14,6 +15,9 @@ use crate::apply::{MetadataApplier, broker_view};
 use crate::partitions::partition::{Partition, PartitionKey};
 use crate::storage::open::LoadedLog;
 
+/// The delay before a failed restore of a log is repeated. Each attempt may read or copy a segment.
+const REOPEN_DELAY: Duration = Duration::from_secs(10);
+
 impl MetadataApplier {
     pub(super) async fn open_replicas(&mut self, keys: &[PartitionKey]) {
         self.free_reused_names(keys).await;
@@ -24,6 +28,24 @@ impl MetadataApplier {
         let created = self.create_replicas(new_replicas).await;
         self.plane.insert(created.iter().cloned());
         self.resume_moves(&created);
+        let due = self.plane.options.clock.now().after(REOPEN_DELAY);
+        let failed = created.iter().filter(|it| it.peek().faults.awaits_restore_retry);
+        self.unopened.extend(failed.map(|it| (it.key, due)));
+    }
+
+    /// Opens the replicas whose trash entries could not be restored, once their retry is due. Returns them.
+    pub(super) async fn reopen_replicas(&mut self) -> Vec<PartitionKey> {
+        let now = self.plane.options.clock.now();
+        let keys = Vec::from_iter(self.unopened.extract_if(.., |_, due| *due <= now).map(|(key, _)| key));
+        for key in &keys {
+            let partition = self.plane.remove(*key).expect("the removal of a replica cancels its retry");
+            self.dir_counts[partition.peek().dir] -= 1;
+            partition.waiters.wake();
+        }
+        if !keys.is_empty() {
+            self.open_replicas(&keys).await;
+        }
+        keys
     }
 
     /// Renames the loaded logs that earlier topics left under the names of new replicas.

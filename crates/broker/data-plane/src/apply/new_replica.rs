@@ -45,7 +45,7 @@ pub(super) fn open_partition(
         && new_replica.source.is_none()
         && restore::NewTopicRestore::of(view, new_replica.key).is_some_and(|it| it.needs_entry);
     let opened = new_replica.placement.offline.is_none().then(|| open_log(plane, view, &new_replica, loaded));
-    let NewReplica { key, name, placement, path, settings, .. } = new_replica;
+    let NewReplica { key, name, placement, path, settings, source } = new_replica;
     let ReplicaPlacement { dir, is_superseded, .. } = placement;
     let topic = view.image.topic_by_id(key.0).expect("the topic of a new replica exists");
     let (dir_and_failed, remote) = (
@@ -59,6 +59,7 @@ pub(super) fn open_partition(
     };
     let high_watermark = opened.as_ref().map_or(Offset::ZERO, |(_, it)| *it);
     let log = opened.map(|(log, _)| log);
+    let awaits_retry = source.is_some() && log.as_ref().is_err_and(is_temporary);
     let unopened = match &log {
         Err(LogError::Corrupt { path: file, reason }) => {
             Some((path, format!("{}: {reason}", file.display())))
@@ -83,8 +84,12 @@ pub(super) fn open_partition(
     let mut state =
         PartitionState::new(plane.options.node, log, high_watermark, settings, remote, dir_and_failed);
     (state.faults.is_superseded, state.faults.unopened) = (is_superseded, unopened);
-    state.faults.lacks_trash_entry = lacks_entry;
+    (state.faults.lacks_trash_entry, state.faults.awaits_restore_retry) = (lacks_entry, awaits_retry);
     Partition::new(key, name, state)
+}
+
+fn is_temporary(error: &LogError) -> bool {
+    error.is_full() || error.is_exhausted()
 }
 
 /// Returns the replica's log with its high watermark. Another log at its path goes to the trash.
@@ -140,7 +145,7 @@ fn create_log(plane: &PlaneState, new_replica: &NewReplica) -> Result<(Log, Offs
             leader_epoch: source.leader_epoch,
         };
         match trash.restore(&source.entry, source.live.as_deref(), &new) {
-            Err(error) if source.leader_epoch.is_none() => {
+            Err(error) if source.leader_epoch.is_none() && !is_temporary(&error) => {
                 tracing::warn!(partition = %name, %error, "cannot restore a follower's log; copying it from the leader");
             }
             restored => return restored,

@@ -29,6 +29,7 @@ impl MetadataApplier {
     pub(super) fn remove_replica(&mut self, key: PartitionKey) {
         let Some(partition) = self.plane.remove(key) else { return };
         self.plane.dirs.missing.remove(key);
+        self.unopened.remove(&key);
         let mut state = partition.write();
         state.replica.go_offline();
         self.dir_counts[state.dir] -= 1;

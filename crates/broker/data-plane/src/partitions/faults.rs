@@ -40,6 +40,8 @@ pub struct FaultState {
     /// Whether a restored log was created empty, because its trash entry no longer existed. Following a leader
     /// clears it.
     pub lacks_trash_entry: bool,
+    /// Whether its trash entry could not be restored for lack of disk space or file descriptors.
+    pub awaits_restore_retry: bool,
     /// The offsets of the batches that follow a gap.
     pub gap_ends: BTreeSet<Offset>,
     /// Whether the log has more gaps than missing segments would explain.
