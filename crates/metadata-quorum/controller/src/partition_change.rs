@@ -203,12 +203,12 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 
     /// Returns the record's leader field. Removing a replica bumps the leader epoch even if the leader is
-    /// unchanged, so that the removed replica notices.
+    /// unchanged, so that the removed replica notices. A restored partition keeps its epoch until it has a leader.
     fn leader_field(&self, elected: ElectionResult, leader_changes: bool) -> i32 {
         let replica_leaves = self.before.replicas.iter().any(|node| !self.replicas.contains(node));
         if leader_changes {
             elected.leader.map_or(NO_LEADER, NodeId::get)
-        } else if replica_leaves {
+        } else if replica_leaves && leaderless_restore(self.before).is_none() {
             self.before.leader.map_or(NO_LEADER, NodeId::get)
         } else {
             NO_LEADER_CHANGE
@@ -277,8 +277,14 @@ pub(crate) fn is_recovering(partition: &PartitionRegistration) -> bool {
 
 /// Returns the partition's restore, if it has a planned end and its first leader is still to be elected by the logs.
 pub(crate) fn pending_restore(partition: &PartitionRegistration) -> Option<&PartitionRestore> {
-    let restore = partition.restore().filter(|_| partition.leader.is_none() && is_recovering(partition));
-    restore.filter(|it| it.end_offset > 0 && it.leader_epoch == partition.leader_epoch.get())
+    leaderless_restore(partition).filter(|it| it.end_offset > 0 && is_recovering(partition))
+}
+
+/// Returns the partition's restore, if it has had no leader since.
+pub(crate) fn leaderless_restore(partition: &PartitionRegistration) -> Option<&PartitionRestore> {
+    partition
+        .restore()
+        .filter(|it| partition.leader.is_none() && it.leader_epoch == partition.leader_epoch.get())
 }
 
 /// Converts node ids to their record representation.

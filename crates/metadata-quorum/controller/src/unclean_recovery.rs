@@ -31,7 +31,7 @@ use crate::cause::set_cause;
 use crate::decision::Decision;
 use crate::elect::ElectionType;
 use crate::fence::TopicElectionConfig;
-use crate::partition_change::{PartitionChangeBuilder, pending_restore};
+use crate::partition_change::{PartitionChangeBuilder, leaderless_restore, pending_restore};
 use crate::replica_logs::{LogQuery, ReportedLogEnd, most_advanced};
 use crate::unclean_recovery::restored::RestoredStep;
 use crate::view::ControllerView;
@@ -245,7 +245,7 @@ impl<'a> UncleanElection<'a> {
     /// that copy is still in their trash, so the ISR and the ELR cannot track them.
     fn awaited_by_restore(&self) -> Vec<NodeId> {
         let partition = self.partition;
-        let restore = partition.restore().filter(|it| it.leader_epoch == partition.leader_epoch.get());
+        let restore = leaderless_restore(partition);
         let awaited = restore.into_iter().flat_map(|it| &it.awaited).map(|node| NodeId::new(*node));
         awaited
             .filter(|node| partition.replicas.contains(node) && self.view.image.broker(*node).is_some())

@@ -75,7 +75,7 @@ fn a_restore_warns_unless_the_leaders_serve_its_records() {
 }
 
 #[test]
-fn records_that_only_a_later_broker_has_go_to_the_trash_as_truncated() {
+fn records_that_only_a_later_broker_has_stay_in_the_trash_as_a_stray() {
     run(async {
         let mut cluster = Cluster::start_with(1, 3).await;
         let client = cluster.client(1).await;
@@ -93,10 +93,11 @@ fn records_that_only_a_later_broker_has_go_to_the_trash_as_truncated() {
         wait_for_isr(&client, "t", "3 [3]").await;
         cluster.boot(2).await;
         wait_for_isr(&client, "t", "3 [2, 3]").await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
         let entries = trash::entries(&client).await;
         let found: Vec<_> =
             entries.iter().map(|it| (it.cause.as_str(), it.start_offset, it.end_offset)).collect();
-        assert_eq!(found, [("truncated", 1, 2)]);
+        assert_eq!(found, [("stray", 1, 2)]);
         cluster.stop_all().await;
     });
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use log::trash::{Entry, Trash};
-use metadata::{Image, PartitionRegistration, Topic};
-use model::{LeaderEpoch, MetadataStatus, Timestamp, TopicId, TrashCause};
+use metadata::{Image, Topic};
+use model::{LeaderEpoch, MetadataStatus, Offset, Timestamp, TopicId, TrashCause};
 
 use crate::partitions::plane::PlaneState;
 use crate::trash::claims::RestoreClaims;
@@ -96,10 +96,13 @@ impl<'a> Restores<'a> {
     }
 
     fn may_lack_truncated(&self, topic: TopicId, entry: &Entry) -> bool {
-        let partition = self.image.partition(topic, entry.partition.partition);
-        partition.filter(|it| is_unclean_since_restore(it)).and_then(|it| it.restore()).is_some_and(|it| {
-            entry.start.get() < it.end_offset && entry.epoch < Some(LeaderEpoch::new(it.first_leader_epoch))
-        })
+        let Some(partition) = self.image.partition(topic, entry.partition.partition) else { return false };
+        let Some(restore) = partition.restore() else { return false };
+        let first_epoch = LeaderEpoch::new(restore.first_leader_epoch);
+        // A restore starts in an unclean epoch, and leaves it if the leader's log has the planned end.
+        let is_confirmed = partition.unclean_epoch() < first_epoch;
+        let is_planned = Offset::from_wire(restore.end_offset).is_none_or(|end| entry.start < end);
+        !is_confirmed && is_planned && entry.epoch < Some(first_epoch)
     }
 
     fn may_lack_log(&self, source: TopicId, entry: &Entry) -> bool {
@@ -115,13 +118,10 @@ impl<'a> Restores<'a> {
         let had_intact_copy =
             image.deleted_partition(source, index).is_some_and(|it| !it.complete.is_empty());
         let was_chosen = restore.broker_id == self.plane.options.node.get() && restore.entry_id == entry.id;
-        let is_unclean = target.partition(index).is_some_and(is_unclean_since_restore);
+        let is_unclean =
+            target.partition(index).is_some_and(|it| it.unclean_epoch().get() > restore.first_leader_epoch);
         !had_intact_copy || was_chosen || is_unclean || restore.end_offset < entry.end.get()
     }
-}
-
-fn is_unclean_since_restore(partition: &PartitionRegistration) -> bool {
-    partition.restore().is_some_and(|it| partition.unclean_epoch().get() > it.first_leader_epoch)
 }
 
 /// Whether this broker's replica of `target` has yet to complete a restore that may read `entry`.

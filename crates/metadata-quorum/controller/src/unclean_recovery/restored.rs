@@ -22,9 +22,9 @@ use crate::replica_logs::{LogQuery, most_advanced};
 pub(super) enum RestoredStep {
     /// Reports or brokers are missing.
     Wait,
-    /// A log has the planned records.
+    /// The leader has the planned records, as far as the controller can tell.
     Clean(Box<MetadataRecord>),
-    /// No available log has.
+    /// The most advanced log may lack some.
     Unclean,
 }
 
@@ -38,7 +38,15 @@ impl UncleanElection<'_> {
         let source = NodeId::new(restore.broker_id);
         let holders = self.holders(source);
         if let Some(isr) = self.with_planned_end(restore, &holders) {
-            return Some(self.elect_cleanly(restore, &isr));
+            // The restore moves past its unclean epoch, which shows the followers that the leader has its records.
+            let (broker_id, epoch) = (isr[0].get(), self.partition.leader_epoch.next().get());
+            let confirmed = PartitionRestore {
+                broker_id,
+                leader_epoch: epoch,
+                first_leader_epoch: epoch,
+                ..restore.clone()
+            };
+            return Some(self.elect_cleanly(confirmed, &isr));
         }
         let available = || self.candidates.iter().filter(|it| holders.contains(&it.broker));
         if available().any(|it| self.is_opening(it)) {
@@ -50,7 +58,7 @@ impl UncleanElection<'_> {
         let is_eligible = self.partition.elr.contains(&source);
         let is_unreported = available().any(|it| it.broker == source && self.log_end(it).is_none());
         if is_unreported && (is_eligible || self.partition.isr.contains(&source)) {
-            return Some(self.elect_cleanly(restore, &[source]));
+            return Some(self.elect_cleanly(restore.clone(), &[source]));
         }
         if available().count() < holders.len() && !self.view.unclean_allowed(self.topic.name.as_str()) {
             return Some(RestoredStep::Wait);
@@ -94,24 +102,18 @@ impl UncleanElection<'_> {
         self.view.image.is_replica_degraded(self.partition, node)
     }
 
-    /// Makes the first of `isr` the leader and the source. The restore takes effect in its leader epoch.
-    fn elect_cleanly(&self, restore: &PartitionRestore, isr: &[NodeId]) -> RestoredStep {
-        let (leader, epoch) = (isr[0].get(), self.partition.leader_epoch.next().get());
+    /// Makes the source of `restore` the leader.
+    fn elect_cleanly(&self, restore: PartitionRestore, isr: &[NodeId]) -> RestoredStep {
         let cleared = |list: &[NodeId]| (!list.is_empty()).then(Vec::new);
         let record = PartitionChangeRecord {
             partition_id: self.index.get(),
             topic_id: self.topic.id,
-            leader,
+            leader: restore.broker_id,
             isr: Some(ids(isr)),
             leader_recovery_state: LeaderRecoveryState::Recovered.to_wire(),
             eligible_leader_replicas: cleared(&self.partition.elr),
             last_known_elr: cleared(&self.partition.last_known_elr),
-            restore: Some(PartitionRestore {
-                broker_id: leader,
-                leader_epoch: epoch,
-                first_leader_epoch: epoch,
-                ..restore.clone()
-            }),
+            restore: Some(restore),
             ..PartitionChangeRecord::default()
         };
         RestoredStep::Clean(Box::new(record.into()))

@@ -1,16 +1,18 @@
 //! Tests for restores, purges and expiry.
 
+use std::cmp::Ordering;
 use std::time::Duration;
 
 use model::{ErrorCode, NodeId, PartitionIndex, Timestamp};
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashQuery};
 use record_schemas::metadata::deleted_state::{ERASED, RESTORABLE, RESTORED};
-use wire::messages::{DeleteTopicsRequest, topic};
+use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+use wire::messages::{AlterPartitionReassignmentsRequest, BrokerId, DeleteTopicsRequest, topic};
 
 use super::{decide_purge, decide_restore, expire};
 use crate::fence::{BrokerEvent, update_partitions};
 use crate::partition_change::DataLoss;
-use crate::requests::delete_topics;
+use crate::requests::{delete_topics, reassign};
 use crate::testing::{TestCluster, assert_lines, cluster, epochs, ids, topic_id};
 use crate::view::ControllerView;
 
@@ -132,7 +134,12 @@ fn election(cluster: &TestCluster) -> String {
     let Some(leader) = partition.leader else { return "offline".to_owned() };
     assert_eq!(leader, partition.isr[0]);
     let isr = Vec::from_iter(partition.isr.iter().map(ToString::to_string)).join(",");
-    if partition.unclean_epoch() == partition.leader_epoch { format!("{isr} unclean") } else { isr }
+    let first_epoch = partition.restore().expect("it is restored").first_leader_epoch;
+    match partition.unclean_epoch().get().cmp(&first_epoch) {
+        Ordering::Less => isr,
+        Ordering::Equal => format!("{isr} unconfirmed"),
+        Ordering::Greater => format!("{isr} unclean"),
+    }
 }
 
 #[test]
@@ -143,7 +150,7 @@ fn a_restored_partition_elects_its_leader_by_the_opened_logs() {
         ("", "", "1=7/9 2=7/4 3=7/9 4=/0", "1,3"),
         ("", "", "1=7/7 2=7/4 3=7/8 4=/0", "3 unclean"),
         ("", "", "1=/0 2=7/4 3=/0 4=7/6", "4 unclean"),
-        ("", "", "", "2"),
+        ("", "", "", "2 unconfirmed"),
         ("2", "", "1=7/9 3=7/9", "1,3"),
         ("2", "", "1=7/7 3=7/8", "3 unclean"),
         ("2", "", "1=/0 3=/0 4=7/6", "offline"),
@@ -172,7 +179,7 @@ fn a_returning_broker_elects_no_leader_for_a_restore_without_the_logs() {
     for (node, loss, logs, expected) in [
         (4, None, "1=7/9 2=7/4", "1"),
         (2, None, "1=7/9 2=7/4", "1"),
-        (2, None, "", "2"),
+        (2, None, "", "2 unconfirmed"),
         (2, None, "1=/0 2=7/4 3=/0", "2 unclean"),
         (2, Some(DataLoss::Tail), "", "2 unclean"),
     ] {
@@ -188,6 +195,21 @@ fn a_returning_broker_elects_no_leader_for_a_restore_without_the_logs() {
         cluster.recover(logs);
         assert_eq!(election(&cluster), expected, "{node} {loss:?} {logs}");
     }
+}
+
+#[test]
+fn a_canceled_reassignment_does_not_end_the_wait_for_a_restored_copy() {
+    let mut cluster = restore_from_second("broker 5");
+    for (target, count) in [(Some([1, 2, 3, 5].map(BrokerId).to_vec()), 5), (None, 4)] {
+        let partitions = vec![ReassignablePartition::default().with_replicas(target)];
+        let topics = vec![ReassignableTopic::default().with_name(topic("u")).with_partitions(partitions)];
+        let request = AlterPartitionReassignmentsRequest::default().with_topics(topics);
+        let decision = reassign::decide(&cluster.view(), &request);
+        cluster.apply(decision);
+        assert_eq!(cluster.view().partitions().next().map(|it| it.2.replicas.len()), Some(count));
+    }
+    cluster.recover("1=7/9 2=7/4 3=7/9");
+    assert_eq!(election(&cluster), "1,3");
 }
 
 #[test]
