@@ -275,9 +275,9 @@ pub(crate) fn is_recovering(partition: &PartitionRegistration) -> bool {
     partition.leader_recovery_state == LeaderRecoveryState::Recovering
 }
 
-/// Returns the partition's restore, if it has a planned end and its first leader is still to be elected by the logs.
+/// Returns the partition's restore, if its first leader is still to be elected by the logs. Release 0.4 stores no end offset.
 pub(crate) fn pending_restore(partition: &PartitionRegistration) -> Option<&PartitionRestore> {
-    leaderless_restore(partition).filter(|it| it.end_offset > 0 && is_recovering(partition))
+    leaderless_restore(partition).filter(|it| it.end_offset != 0 && is_recovering(partition))
 }
 
 /// Returns the partition's restore, if it has had no leader since.

@@ -1,14 +1,14 @@
-//! Faults between the plan of a topic's restore and its first leader.
+//! Faults between the plan of a restore and the first leader of its new topic.
 
 use std::time::Duration;
 
 use disk::{Disk, OpenMode};
 use private_rpc::diagnosis::{RestorePlan, TrashQuery};
-use private_rpc::operations::{CommitRestore, PurgeTrash, RestoreTopic};
+use private_rpc::operations::{CommitRestore, PurgeTrash, RestoreRecords, RestoreTopic};
 
 use crate::corrupt_entries::{POSITIONS, check_restored, check_served, segment_in_trash, start};
 use crate::restored_offsets::delete;
-use crate::support::records::{batch, leader_and_isr, produce, wait_for_isr};
+use crate::support::records::{batch, delete_records, leader_and_isr, produce, wait_for_isr};
 use crate::support::{Cluster, run, trash};
 
 /// Deletes `t`, and returns a verified plan that restores it from broker 2.
@@ -163,4 +163,27 @@ fn a_replica_that_cannot_open_its_copy_retries_without_a_restart() {
             cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn a_new_topic_gets_its_records_from_a_source_that_crashed_before_it_opened_them() {
+    run(async {
+        let mut cluster = start(&[2, 3, 4]).await;
+        let client = cluster.client(2).await;
+        assert_eq!(delete_records(&client, "t", 2, 5_000).await, "low 2");
+        let query = TrashQuery {
+            topic: "t".to_owned(),
+            target: "u".to_owned(),
+            is_dry_run: true,
+            ..TrashQuery::default()
+        };
+        let plan = client.invoke(RestoreRecords { query }).await.expect("a plan");
+        let source = plan.partitions[0].holders[0];
+        cluster.kill_for_restart(source);
+        commit(&cluster, plan).await;
+        cluster.boot(source).await;
+        wait_for_isr(&cluster.client(1).await, "u", &format!("{source} [2, 3, 4]")).await;
+        check_served(&cluster, "u", 2).await;
+        cluster.stop_all().await;
+    });
 }

@@ -232,9 +232,7 @@ fn restore_topic(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec<Me
         let restored = planned.get(&index(position)).copied().filter(|it| !it.holders.is_empty());
         let mut record = new_partition(view, (former.get(position), restored), (&active, position))?;
         (record.topic_id, record.partition_id) = (topic_id, index(position).get());
-        if plan.is_deleted_topic {
-            defer_election(&mut record);
-        }
+        defer_election(&mut record);
         records.push(record.into());
     }
     let restored = continued.map(|it| DeletedTopic {
@@ -351,13 +349,13 @@ fn new_partition(
     })
 }
 
-/// Leaves a partition with several copies offline, until [`crate::unclean_recovery`] has compared the opened logs.
+/// Leaves a partition with several replicas offline, until [`crate::unclean_recovery`] has compared the opened logs. A
+/// leader that restarted before it opened its copy would be taken for one that has lost its log.
 fn defer_election(record: &mut PartitionRecord) {
-    let has_local_copy =
-        record.restore.as_ref().is_some_and(|it| it.end_offset > 0 && !it.entry_id.is_empty());
+    let may_have_records = record.restore.as_ref().is_some_and(|it| it.end_offset != 0);
     // The comparison would correct a plan that picks the worst copy.
     let trusts_plan = is_planted!(RestoreTrustsSource) || is_planted!(RestorePicksWorstCopy);
-    if has_local_copy && record.replicas.len() > 1 && !trusts_plan {
+    if may_have_records && record.replicas.len() > 1 && !trusts_plan {
         record.leader = -1;
         record.leader_recovery_state = LeaderRecoveryState::Recovering.to_wire();
     }

@@ -29,9 +29,9 @@ pub(super) enum RestoredStep {
 }
 
 impl UncleanElection<'_> {
-    /// Returns `None` if the rules for any offline partition apply.
+    /// Returns `None` if the parent module's rules apply, as for a restore that awaits brokers and has no planned end.
     pub(super) fn restored_step(&self) -> Option<RestoredStep> {
-        let restore = pending_restore(self.partition)?;
+        let restore = pending_restore(self.partition).filter(|it| it.end_offset > 0)?;
         if self.missing_reports().next().is_some() {
             return Some(RestoredStep::Wait);
         }

@@ -198,6 +198,20 @@ fn a_returning_broker_elects_no_leader_for_a_restore_without_the_logs() {
 }
 
 #[test]
+fn an_awaited_broker_does_not_lead_before_it_reports_its_copy() {
+    let mut cluster = cluster("broker 1\n broker 2\n t-0 replicas=1,2 isr=1 leader=1");
+    delete(&mut cluster);
+    let mut awaiting = RestorePlan { is_deleted_topic: true, ..plan("u", &["1"]) };
+    awaiting.partitions[0].end_offset = -1;
+    restore(&mut cluster, awaiting);
+    for (logs, expected) in [("2=7/4", "offline"), ("1=7/9 2=7/4", "1 unclean")] {
+        cluster.replica_logs.reports.clear();
+        cluster.recover(logs);
+        assert_eq!(election(&cluster), expected);
+    }
+}
+
+#[test]
 fn a_canceled_reassignment_does_not_end_the_wait_for_a_restored_copy() {
     let mut cluster = restore_from_second("broker 5");
     for (target, count) in [(Some([1, 2, 3, 5].map(BrokerId).to_vec()), 5), (None, 4)] {
