@@ -257,7 +257,7 @@ impl WorkingImage {
     pub(super) fn run_unclean_elections(&mut self) -> Vec<QueuedControllerRequest> {
         let plan = self.recovery.plan(&self.view());
         let (elections, requests) = self.recovery.start(plan, &self.image);
-        let partitions = elections.records.iter().filter(|record| is_unclean_election(record)).count();
+        let partitions = elections.records.iter().filter(|it| is_unclean_election(it)).count();
         if self.apply_event(elections) > 0 && partitions > 0 {
             tracing::warn!(
                 partitions,

@@ -103,8 +103,11 @@ impl<'a> PartitionChangeBuilder<'a> {
         let before = self.before;
         let can_lead = |node| before.directory(node).is_some_and(|dir| acceptable(node, dir));
         let is_replaced = self.replace_lost_isr(&can_lead);
-        // The ISR member of an offline partition is not known to be complete while it is recovering.
-        let is_isr_unproven = is_replaced || (self.recovering && before.leader.is_none());
+        let awaits_logs = pending_restore(before).is_some();
+        // Without ELR, the ISR member of an offline partition is not known to be complete while it is recovering.
+        let is_isr_unproven = is_replaced
+            || awaits_logs
+            || (!self.rules.elr_enabled && self.recovering && before.leader.is_none());
         let mut elr = self.target_elr();
         let last_known_elr = self.target_last_known_elr(&elr, &can_lead);
         let directory = |node| self.directory(node).unwrap_or_else(|| default_dir(node));
@@ -114,7 +117,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         let last_known = last_known.filter(|_| before.leader.is_none_or(|leader| self.is_recreated(leader)));
         let isr = &self.confirmed(if is_isr_unproven { &[] } else { &self.isr });
         let (replicas, degraded, damaged) = (&self.replicas, &self.rules.degraded, &self.damaged);
-        let eligible = &self.confirmed(if pending_restore(before).is_some() { &[] } else { &elr });
+        let eligible = &self.confirmed(if awaits_logs { &[] } else { &elr });
         let candidates =
             Candidates { replicas, isr, elr: eligible, leader: before.leader, last_known, degraded, damaged };
         let elected = elect(&candidates, self.election, |node| acceptable(node, directory(node)));
@@ -243,12 +246,12 @@ impl<'a> PartitionChangeBuilder<'a> {
     }
 
     /// Returns the record's leader field. Removing a replica bumps the leader epoch even if the leader is
-    /// unchanged, so that the removed replica notices.
+    /// unchanged, so that the removed replica notices. A restored partition keeps its epoch until it has a leader.
     fn leader_field(&self, elected: ElectionResult, leader_changes: bool) -> i32 {
         let replica_leaves = self.before.replicas.iter().any(|node| !self.replicas.contains(node));
         if leader_changes {
             elected.leader.map_or(NO_LEADER, NodeId::get)
-        } else if replica_leaves {
+        } else if replica_leaves && leaderless_restore(self.before).is_none() {
             self.before.leader.map_or(NO_LEADER, NodeId::get)
         } else {
             NO_LEADER_CHANGE
@@ -317,10 +320,16 @@ pub(crate) fn is_recovering(partition: &PartitionRegistration) -> bool {
     partition.leader_recovery_state == LeaderRecoveryState::Recovering
 }
 
-/// Returns the partition's restore, if it has a planned end and its first leader is still to be elected by the logs.
+/// Returns the partition's restore, if its first leader is still to be elected by the logs. Release 0.4 stores no end offset.
 pub(crate) fn pending_restore(partition: &PartitionRegistration) -> Option<&PartitionRestore> {
-    let restore = partition.restore().filter(|_| partition.leader.is_none() && is_recovering(partition));
-    restore.filter(|it| it.end_offset > 0 && it.leader_epoch == partition.leader_epoch.get())
+    leaderless_restore(partition).filter(|it| it.end_offset != 0 && is_recovering(partition))
+}
+
+/// Returns the partition's restore, if it has had no leader since.
+pub(crate) fn leaderless_restore(partition: &PartitionRegistration) -> Option<&PartitionRestore> {
+    partition
+        .restore()
+        .filter(|it| partition.leader.is_none() && it.leader_epoch == partition.leader_epoch.get())
 }
 
 /// Converts node ids to their record representation.

@@ -1,14 +1,14 @@
-//! Faults between the plan of a topic's restore and its first leader.
+//! Faults between the plan of a restore and the first leader of its new topic.
 
 use std::time::Duration;
 
 use disk::{Disk, OpenMode};
 use private_rpc::diagnosis::{RestorePlan, TrashQuery};
-use private_rpc::operations::{CommitRestore, PurgeTrash, RestoreTopic};
+use private_rpc::operations::{CommitRestore, PurgeTrash, RestoreRecords, RestoreTopic};
 
 use crate::corrupt_entries::{POSITIONS, check_restored, check_served, segment_in_trash, start};
 use crate::restored_offsets::delete;
-use crate::support::records::{batch, leader_and_isr, produce, wait_for_isr};
+use crate::support::records::{batch, delete_records, leader_and_isr, produce, wait_for_isr};
 use crate::support::{Cluster, run, trash};
 
 /// Deletes `t`, and returns a verified plan that restores it from broker 2.
@@ -141,6 +141,49 @@ fn an_unused_copy_does_not_expire_after_an_unclean_election() {
         check_served(&cluster, "t", 2).await;
         let entries = trash::describe(&client).await;
         assert!(entries.contains(&"3 stray 0..3".to_owned()), "{entries:?}");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_replica_that_cannot_open_its_copy_retries_without_a_restart() {
+    for (replicas, failing, leader) in [(vec![2], 2, 2), (vec![2, 3], 2, 3), (vec![2, 3], 3, 2)] {
+        run(async {
+            let cluster = start(&replicas).await;
+            let plan = delete_and_plan(&cluster).await;
+            cluster.disk(failing).exhaust_descriptors_after(Some(0));
+            commit(&cluster, plan).await;
+            tokio::time::sleep(Duration::from_secs(15)).await;
+            cluster.disk(failing).exhaust_descriptors_after(None);
+            tokio::time::sleep(Duration::from_secs(10)).await;
+            let client = cluster.client(1).await;
+            wait_for_isr(&client, "t", &format!("{leader} {replicas:?}")).await;
+            check_served(&cluster, "t", 3).await;
+            assert!(trash::entries(&client).await.is_empty());
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn a_new_topic_gets_its_records_from_a_source_that_crashed_before_it_opened_them() {
+    run(async {
+        let mut cluster = start(&[2, 3, 4]).await;
+        let client = cluster.client(2).await;
+        assert_eq!(delete_records(&client, "t", 2, 5_000).await, "low 2");
+        let query = TrashQuery {
+            topic: "t".to_owned(),
+            target: "u".to_owned(),
+            is_dry_run: true,
+            ..TrashQuery::default()
+        };
+        let plan = client.invoke(RestoreRecords { query }).await.expect("a plan");
+        let source = plan.partitions[0].holders[0];
+        cluster.kill_for_restart(source);
+        commit(&cluster, plan).await;
+        cluster.boot(source).await;
+        wait_for_isr(&cluster.client(1).await, "u", &format!("{source} [2, 3, 4]")).await;
+        check_served(&cluster, "u", 2).await;
         cluster.stop_all().await;
     });
 }

@@ -46,6 +46,8 @@ pub struct FaultState {
     /// Whether a restored log was created empty, because its trash entry no longer existed. Following a leader
     /// clears it.
     pub lacks_trash_entry: bool,
+    /// Whether its trash entry could not be restored for lack of disk space or file descriptors.
+    pub awaits_restore_retry: bool,
     /// Some offsets from which records were fetched, each with the time of its first fetch or its last repetition.
     fetches: [Option<(Offset, Millis)>; FETCHES_MAX],
 }
