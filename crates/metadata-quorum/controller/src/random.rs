@@ -242,6 +242,12 @@ fn interrupt(cluster: &mut TestCluster, step: TestStep, prefix: usize) {
         cluster.apply(decision);
     }
     cluster.recover(LOGS);
+    // After the loss of the last complete log, an election waits for returning brokers and for every report.
+    let now = cluster.now;
+    cluster.now = now.after(std::time::Duration::from_secs(60));
+    cluster.replica_logs.reports.clear();
+    cluster.recover(&format!("{LOGS} 4=1/3"));
+    cluster.now = now;
     let view = cluster.view();
     for (topic, index, partition) in view.partitions().filter(|(_, _, partition)| partition.leader.is_none())
     {
