@@ -159,7 +159,7 @@ fn a_gap_without_a_manifest_is_neither_accepted_nor_copied_while_a_replica_is_do
         }
         cluster.boot(2).await;
         sleep(Duration::from_secs(30)).await;
-        assert!(faults(&cluster, 2).await.is_empty());
+        assert_eq!(faults(&cluster, 2).await, [fault_kind::GAP_UNDECIDED]);
         assert!(fetch(&cluster.client(2).await, id, 1, 0).await.starts_with("KAFKA_STORAGE_ERROR"));
         assert!(verify(&cluster).await.skipped.iter().any(|it| it.broker == 2));
         reassign(&cluster.client(1).await, "t", &[2, 3, 1]).await;
@@ -240,7 +240,8 @@ fn the_command_reports_damage_once_and_names_a_broker_that_is_down() {
 #[test]
 fn the_command_locates_a_difference_that_stops_a_move_until_a_replica_is_replaced() {
     run(async {
-        let (mut cluster, _) = start(&[2, 3], "").await;
+        // The reassignment makes node 3 the preferred leader.
+        let (mut cluster, _) = start(&[2, 3], "auto.leader.rebalance.enable=false\n").await;
         plant_difference(&mut cluster).await;
         let found = verify(&cluster).await.differences;
         assert!(matches!(&found[..], [it] if it.brokers == [2, 3] && it.offsets == (1..2)), "{found:?}");

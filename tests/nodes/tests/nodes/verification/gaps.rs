@@ -34,7 +34,8 @@ async fn start_with_gap(keys: [&str; 3]) -> (Cluster, WireUuid) {
         cluster.disk(2).remove_file(path).expect("it exists");
     }
     cluster.boot(2).await;
-    sleep(Duration::from_secs(30)).await;
+    cluster.ready(2).await;
+    wait_for_isr(&cluster.client(2).await, "t", "2 [2]").await;
     (cluster, id)
 }
 
@@ -43,6 +44,7 @@ fn a_gap_is_damage_only_if_a_replica_has_a_live_record_in_it() {
     for (keys, detections, served) in [(["a", "b", "c"], 1, 1), (["a", "b", "b"], 0, 2)] {
         run(async {
             let (mut cluster, id) = start_with_gap(keys).await;
+            sleep(Duration::from_secs(30)).await;
             cluster.boot(3).await;
             sleep(Duration::from_secs(60)).await;
             assert_eq!(cluster.node(2).log_work().integrity.detections, detections);
@@ -62,6 +64,7 @@ fn a_replica_that_stays_down_delays_a_compacted_log_for_a_limited_time() {
         let (cluster, id) = start_with_gap(["a", "b", "b"]).await;
         let client = cluster.client(2).await;
         assert!(fetch(&client, id, 1, 0).await.starts_with("KAFKA_STORAGE_ERROR"));
+        sleep(Duration::from_secs(30)).await;
         assert_eq!(fetch(&client, id, 1, 0).await, "@2 b hw=3");
         assert!(verify(&cluster).await.skipped.iter().any(|it| it.broker == 2));
         sleep(Duration::from_secs(300)).await;
@@ -74,6 +77,7 @@ fn a_replica_that_stays_down_delays_a_compacted_log_for_a_limited_time() {
 fn an_undecided_gap_is_a_fault_and_delays_a_lookup_like_a_fetch() {
     run(async {
         let (mut cluster, _) = start_with_gap(["a", "b", "b"]).await;
+        sleep(Duration::from_secs(30)).await;
         let client = cluster.client(2).await;
         assert_eq!(offset_at(&client, "t", FIRST_TIMESTAMP).await, 0);
         assert_eq!(offset_at(&client, "t", FIRST_TIMESTAMP + 1).await, -1);
