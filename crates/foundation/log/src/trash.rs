@@ -80,6 +80,8 @@ pub struct Trash {
     erased_bytes: AtomicI64,
     /// See [`Self::take_unwritten`].
     unwritten: Mutex<Vec<Entry>>,
+    /// Held while a restore copies a segment, so that no other one counts on the same free space.
+    copying: Mutex<()>,
 }
 
 type Entries = BTreeMap<(TopicPartition, String), Entry>;

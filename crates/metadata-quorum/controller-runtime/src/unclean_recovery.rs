@@ -40,6 +40,8 @@ struct Reports {
     ends: Vec<(LogQuery, Option<ReportedLogEnd>)>,
     /// See [`ReplicaLogs::behind`].
     is_behind: bool,
+    /// See [`ReplicaLogs::with_offline_replicas`].
+    has_offline_replicas: bool,
 }
 
 /// The dependencies of an [`UncleanRecoveryManager`].
@@ -133,6 +135,10 @@ impl UncleanRecoveryManager {
                     match reports.is_behind {
                         true => self.logs.behind.insert(query.broker),
                         false => self.logs.behind.remove(&query.broker),
+                    };
+                    match reports.has_offline_replicas {
+                        true => self.logs.with_offline_replicas.insert(query.broker),
+                        false => self.logs.with_offline_replicas.remove(&query.broker),
                     };
                     self.in_flight.remove(&query);
                     self.logs.reports.insert(query, end);

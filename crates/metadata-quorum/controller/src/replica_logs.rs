@@ -40,6 +40,8 @@ pub struct ReplicaLogs {
     pub reports: BTreeMap<LogQuery, Option<ReportedLogEnd>>,
     /// The brokers that responded to their last query, but had not applied its metadata.
     pub behind: BTreeSet<NodeId>,
+    /// The brokers that responded to their last query that a replica is offline.
+    pub with_offline_replicas: BTreeSet<NodeId>,
     available_since: BTreeMap<(NodeId, BrokerEpoch), Millis>,
 }
 

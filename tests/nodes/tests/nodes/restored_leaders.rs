@@ -170,7 +170,9 @@ fn a_new_topic_gets_its_records_from_a_source_that_crashed_before_it_opened_them
     run(async {
         let mut cluster = start(&[2, 3, 4]).await;
         let client = cluster.client(2).await;
-        assert_eq!(delete_records(&client, "t", 2, 5_000).await, "low 2");
+        // The last deleted record shares a segment with a live one.
+        assert_eq!(produce(&client, "t", -1, batch(&["a", "b"], None)).await, Ok(3));
+        assert_eq!(delete_records(&client, "t", 4, 5_000).await, "low 4");
         let query = TrashQuery {
             topic: "t".to_owned(),
             target: "u".to_owned(),
@@ -179,11 +181,15 @@ fn a_new_topic_gets_its_records_from_a_source_that_crashed_before_it_opened_them
         };
         let plan = client.invoke(RestoreRecords { query }).await.expect("a plan");
         let source = plan.partitions[0].holders[0];
-        cluster.kill_for_restart(source);
+        cluster.disk(source).exhaust_descriptors_after(Some(0));
         commit(&cluster, plan).await;
+        // A log query times out after 5 s.
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        cluster.disk(source).exhaust_descriptors_after(None);
+        cluster.kill_for_restart(source);
         cluster.boot(source).await;
         wait_for_isr(&cluster.client(1).await, "u", &format!("{source} [2, 3, 4]")).await;
-        check_served(&cluster, "u", 2).await;
+        check_served(&cluster, "u", 4).await;
         cluster.stop_all().await;
     });
 }

@@ -59,7 +59,8 @@ pub(super) fn open_partition(
     };
     let high_watermark = opened.as_ref().map_or(Offset::ZERO, |(_, it)| *it);
     let log = opened.map(|(log, _)| log);
-    let awaits_retry = source.is_some() && log.as_ref().is_err_and(is_temporary);
+    let awaits_retry =
+        source.is_some_and(|it| log.as_ref().is_err_and(|error| it.awaits_live || is_temporary(error)));
     let unopened = match &log {
         Err(LogError::Corrupt { path: file, reason }) => {
             Some((path, format!("{}: {reason}", file.display())))
@@ -136,7 +137,12 @@ fn create_log(plane: &PlaneState, new_replica: &NewReplica) -> Result<(Log, Offs
     let source = source.as_ref().filter(|it| !(it.has_other_source && is_damaged(&it.entry)));
     let _names = plane.dirs.lock_names();
     if let Some(source) = source {
+        if source.awaits_live {
+            let error = std::io::Error::other("the log with its last records is not open yet");
+            return Err(LogError::Io { action: "restore", path: source.entry.path.clone(), source: error });
+        }
         let new = NewLog {
+            free_bytes: &|| plane.bytes_until_eviction(dir),
             partition: name,
             topic_id: key.0,
             config: settings.log.clone(),

@@ -30,6 +30,8 @@ pub(super) struct RestoreSource {
     pub(super) entry: Entry,
     /// The directory of the log that it was removed from, if that still exists.
     pub(super) live: Option<PathBuf>,
+    /// Whether that log may have the entry's last records, and is not open, as at startup.
+    pub(super) awaits_live: bool,
     pub(super) continues_topic: bool,
     /// See [`NewTopicRestore::has_other_source`].
     pub(super) has_other_source: bool,
@@ -61,8 +63,11 @@ impl RestoreSource {
             return None;
         };
         let live = live_dir(plane, (origin.topic_id, index), &mut entry, &own);
+        let is_hosted =
+            view.image.partition(origin.topic_id, index).is_some_and(|it| it.replicas.contains(&view.node));
         Some(Self {
             dir,
+            awaits_live: entry.precedes_log() && is_hosted && live.is_none(),
             live,
             continues_topic: origin.is_deleted_topic,
             has_other_source: restore.has_other_source,

@@ -40,7 +40,7 @@ pub struct FaultState {
     /// Whether a restored log was created empty, because its trash entry no longer existed. Following a leader
     /// clears it.
     pub lacks_trash_entry: bool,
-    /// Whether its trash entry could not be restored for lack of disk space or file descriptors.
+    /// Whether its trash entry cannot be restored yet, as for lack of disk space.
     pub awaits_restore_retry: bool,
     /// The offsets of the batches that follow a gap.
     pub gap_ends: BTreeSet<Offset>,

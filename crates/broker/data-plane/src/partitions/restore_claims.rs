@@ -102,7 +102,8 @@ impl<'a> Restores<'a> {
         // A restore starts in an unclean epoch, and leaves it if the leader's log has the planned end.
         let is_confirmed = partition.unclean_epoch() < first_epoch;
         let is_planned = Offset::from_wire(restore.end_offset).is_none_or(|end| entry.start < end);
-        !is_confirmed && is_planned && entry.epoch < Some(first_epoch)
+        // The source of a new topic appends transaction markers in the first epoch.
+        !is_confirmed && is_planned && entry.epoch <= Some(first_epoch)
     }
 
     fn may_lack_log(&self, source: TopicId, entry: &Entry) -> bool {
@@ -146,5 +147,5 @@ fn is_claimed(plane: &PlaneState, image: &Image, target: TopicId, entry: &Entry)
         || end <= 0 || entry.start.get() < end || entry.first_base_offset(plane.dirs.disk.as_ref()) < end;
     let origin = image.topic_by_id(target).and_then(|it| it.origin.as_ref());
     origin.is_some_and(|it| it.is_deleted_topic)
-        || (restore.broker_id == node.get() && has_restored_records())
+        || ((restore.broker_id == node.get() || registration.leader.is_none()) && has_restored_records())
 }

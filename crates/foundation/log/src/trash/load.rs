@@ -51,6 +51,7 @@ impl Trash {
             entries: Mutex::default(),
             erased_bytes: 0.into(),
             unwritten: Mutex::default(),
+            copying: Mutex::default(),
         };
         let report = |path: &Path, error: io::Error| {
             tracing::warn!(path = %path.display(), %error, "cannot load a part of the trash; it stays on the disk");

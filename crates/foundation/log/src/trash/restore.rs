@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::sync::PoisonError;
 
 use disk::OpenMode;
 use model::{LeaderEpoch, Offset, TopicId, TopicPartition};
@@ -18,7 +19,7 @@ use crate::dirs::log_dir::{self, TRASH_ENTRY_FILE};
 use crate::error::LogError;
 use crate::log_end::LogEnd;
 use crate::options::LogConfig;
-use crate::segment::{LOG_SUFFIX, SNAPSHOT_SUFFIX, file_name, parse_name};
+use crate::segment::{BatchCursor, LOG_SUFFIX, SNAPSHOT_SUFFIX, file_name, parse_name};
 
 /// The log that an entry is restored as.
 pub struct NewLog<'a> {
@@ -34,6 +35,8 @@ pub struct NewLog<'a> {
     pub start: Offset,
     /// The partition's first leader epoch, if this replica leads in it. It then ends the open transactions of a copy.
     pub leader_epoch: Option<LeaderEpoch>,
+    /// Returns the bytes that can be written before entries are evicted.
+    pub free_bytes: &'a dyn Fn() -> u64,
 }
 
 impl Trash {
@@ -92,7 +95,7 @@ impl Trash {
         }
         if !new.continues_topic {
             let dir = temporary(&self.home.join(format!("{:032x}", self.context.random())));
-            let restored = self.link_records(entry, live, new.start, &dir).map_err(failed);
+            let restored = self.link_records(entry, live, new, &dir).map_err(failed);
             let restored = restored.and_then(|()| complete(entry, &dir, &path));
             return restored.inspect_err(|_| drop(remove::entry(disk, &dir, &[])));
         }
@@ -109,15 +112,21 @@ impl Trash {
         Ok(restored)
     }
 
-    /// Links the segments with the records from `start` to the end of `entry` into the new directory `to`.
-    fn link_records(&self, entry: &Entry, live: Option<&Path>, start: Offset, to: &Path) -> io::Result<()> {
+    /// Links the segments with the records from the start of `new` to the end of `entry` into the new directory `to`.
+    fn link_records(
+        &self,
+        entry: &Entry,
+        live: Option<&Path>,
+        new: &NewLog<'_>,
+        to: &Path,
+    ) -> io::Result<()> {
         let disk = self.disk();
         self.create_home()?;
         disk.create_dir_all(to)?;
         let mut segments = self.segments_of(&self.related_entries(entry))?;
         segments.split_off(&entry.end.max(entry.start.next()));
         let first =
-            segments.range(..=start.min(entry.start)).next_back().map_or(Offset::ZERO, |(base, _)| *base);
+            segments.range(..=new.start.min(entry.start)).next_back().map_or(Offset::ZERO, |(base, _)| *base);
         let mut segments = segments.split_off(&first);
         let shared = self.live_segments(entry, live)?.pop_first().filter(|(base, _)| *base < entry.end);
         segments.retain(|base, _| shared.is_none_or(|(shared, _)| shared != *base));
@@ -128,14 +137,43 @@ impl Trash {
         if let Some((base, live)) = shared
             && end.is_none_or(|end| end <= base)
         {
-            for name in [LOG_SUFFIX, SNAPSHOT_SUFFIX].map(|suffix| file_name(base, suffix)) {
-                if disk.exists(&live.join(&name))? {
-                    let len = disk.open(&live.join(&name), OpenMode::Read)?.len()?;
-                    disk::copy_range(disk, &live.join(&name), 0..len, &to.join(&name))?;
-                }
-            }
+            self.copy_batches(live, base..entry.end, new, to)?;
         }
         disk.sync_dir(to)
+    }
+
+    /// Copies the batches with `offsets` from the segment in `live` that starts with them, unless that would evict entries.
+    fn copy_batches(
+        &self,
+        live: &Path,
+        offsets: Range<Offset>,
+        new: &NewLog<'_>,
+        to: &Path,
+    ) -> io::Result<()> {
+        let disk = self.disk();
+        let [segment, snapshot] =
+            [LOG_SUFFIX, SNAPSHOT_SUFFIX].map(|suffix| file_name(offsets.start, suffix));
+        let file = disk.open(&live.join(&segment), OpenMode::Read)?;
+        let mut len = file.len()?;
+        let mut cursor = BatchCursor::new(file, 0, u32::try_from(len).map_err(io::Error::other)?);
+        // After an invalid header, the recovery of the copy finds its end.
+        while let Ok(Some(batch)) = cursor.next() {
+            if batch.header.next_offset() >= offsets.end {
+                len = batch.end().into();
+                break;
+            }
+        }
+        let _copying = self.copying.lock().unwrap_or_else(PoisonError::into_inner);
+        if len > (new.free_bytes)() {
+            let message = format!("the copy needs {len} bytes of free space above log.trash.min.free.bytes");
+            return Err(io::Error::new(io::ErrorKind::StorageFull, message));
+        }
+        disk::copy_range(disk, &live.join(&segment), 0..len, &to.join(&segment))?;
+        let from = live.join(&snapshot);
+        if disk.exists(&from)? {
+            disk::copy_range(disk, &from, 0..disk.file_len(&from)?, &to.join(&snapshot))?;
+        }
+        Ok(())
     }
 
     /// Returns the directory of each segment from the one with `start` on, in the `related` entries of `entry` and in the

@@ -35,7 +35,7 @@ pub(super) async fn log_ends(dialer: Option<Dialer>, mut queries: Vec<(TopicName
         let mut backoff = BACKOFF_MIN;
         loop {
             let result = send(&dialer, &queries).await;
-            reports.is_behind = false;
+            (reports.is_behind, reports.has_offline_replicas) = (false, false);
             match result {
                 Ok(response) => {
                     if let Some(code) = take_reports(&response, &mut queries, &mut reports) {
@@ -96,6 +96,7 @@ fn take_reports(
             code => {
                 error = Some(code);
                 reports.is_behind |= BEHIND.contains(&code);
+                reports.has_offline_replicas |= code == ErrorCode::KafkaStorageError;
                 return true;
             }
         };

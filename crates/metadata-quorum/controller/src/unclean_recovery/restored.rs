@@ -57,6 +57,10 @@ impl UncleanElection<'_> {
         }
         let is_eligible = self.partition.elr.contains(&source);
         let is_unreported = available().any(|it| it.broker == source && self.log_end(it).is_none());
+        if is_unreported && self.view.replica_logs.with_offline_replicas.contains(&source) {
+            // It retries. As a leader, it would seem to have lost its log after a restart.
+            return Some(RestoredStep::Wait);
+        }
         if is_unreported && (is_eligible || self.partition.isr.contains(&source)) {
             return Some(self.elect_cleanly(restore.clone(), &[source]));
         }

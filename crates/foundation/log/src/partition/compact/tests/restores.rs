@@ -163,6 +163,7 @@ impl Scenario {
         let Some(mut entry) = self.choose_entry() else { return };
         self.log.update_outcomes(&mut entry);
         let new = NewLog {
+            free_bytes: &|| u64::MAX,
             partition: &partition(topic),
             topic_id: Uuid::from_u128(2_000),
             config: options(),
