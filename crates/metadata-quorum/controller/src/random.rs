@@ -20,6 +20,7 @@ use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::*;
 
+use crate::partition_change::is_recovering;
 use crate::requests::elect_leaders;
 use crate::settings::supported_features;
 use crate::testing::{TestCluster, cluster, directory};
@@ -245,7 +246,10 @@ fn interrupt(cluster: &mut TestCluster, step: TestStep, prefix: usize) {
     let view = cluster.view();
     for (topic, index, partition) in view.partitions().filter(|(_, _, partition)| partition.leader.is_none())
     {
-        let can_lead = partition.isr.iter().chain(partition.elr.iter()).any(|node| view.is_active(*node));
+        // A replica that a reassignment was copying is incomplete, even if it stands in for a lost ISR.
+        let is_incomplete = |node: &NodeId| is_recovering(partition) && partition.adding.contains(node);
+        let mut eligible = partition.isr.iter().chain(partition.elr.iter());
+        let can_lead = eligible.any(|node| view.is_active(*node) && !is_incomplete(node));
         assert!(!can_lead, "{}-{index} is offline although a replica could lead: {partition:?}", topic.name);
     }
 }
