@@ -92,6 +92,11 @@ impl LogError {
         matches!(self, Self::Io { source, .. } if is_exhausted(source))
     }
 
+    /// Whether the operation lacked disk space or file descriptors.
+    pub fn is_temporary(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if disk::is_temporary(source))
+    }
+
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io { action, path: path.to_owned(), source }
     }

@@ -185,7 +185,14 @@ impl Trash {
     pub fn erase(&self, permit: impl Fn(&Entry) -> Option<Permit>) -> Vec<Entry> {
         let taken: Vec<Entry> =
             self.lock().extract_if(.., |_, it| permit(it).is_some()).map(|(_, it)| it).collect();
-        taken.into_iter().filter_map(|entry| self.erase_taken(entry)).collect()
+        let erased: Vec<Entry> = taken.into_iter().filter_map(|entry| self.erase_taken(entry)).collect();
+        // An entry that returned after a power loss would lack the segments that its log has removed since.
+        if erased.iter().any(Entry::precedes_log)
+            && let Err(error) = self.sync()
+        {
+            tracing::warn!(path = %self.home.display(), %error, "cannot sync the trash");
+        }
+        erased
     }
 
     /// Returns the disk space of the entries that were evicted, purged or expired since the last call.

@@ -39,6 +39,9 @@ impl Trash {
         let proposal = Proposal::FullDisk { cause: entry.reason.cause, is_held: entry.is_held };
         let Some(permit) = proposal.permit().filter(|_| disk::is_full(&error)) else { return Err(error) };
         self.erase(|it| (it.id == entry.id).then_some(permit));
+        if self.has(|it| it.id == entry.id) {
+            return Err(error);
+        }
         self.unwritten.lock().unwrap_or_else(PoisonError::into_inner).push(entry.clone());
         Ok(())
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use disk::{Disk, MemDisk, OpenMode, write_atomically};
+use disk::{Crash, Disk, MemDisk, OpenMode, write_atomically};
 use model::{Offset, TrashCause};
 use records::batch::Batches;
 
@@ -103,6 +103,24 @@ fn segments_before_lost_records_do_not_return_in_place() {
         log.restore_start(Offset::ZERO).expect("no fault");
         assert_eq!(log.start_offset().get(), expected);
     }
+}
+
+#[test]
+fn an_entry_that_a_full_disk_evicts_does_not_return_after_a_power_loss() {
+    let mut evictions = 0;
+    for free in (0..3_000).step_by(50) {
+        let disk = write_log(|_| ());
+        let (mut log, trash) = open_at(&disk, 0).expect("no fault");
+        disk.set_capacity(Some(disk.used_bytes() + free));
+        log.advance_start_offset(Offset::new(4), &because(TrashCause::FollowedLeader))
+            .expect("it frees space");
+        let is_evicted = !trash.take_unwritten().is_empty();
+        disk.crash(Crash::Power);
+        disk.set_capacity(None);
+        assert_eq!(open_trash(&disk).has(|_| true), !is_evicted, "{free} bytes");
+        evictions += usize::from(is_evicted);
+    }
+    assert!((1..60).contains(&evictions), "the disk fills up at each step");
 }
 
 /// Reads the last entry from offset 0 on, and returns the number of its batches.
