@@ -32,6 +32,8 @@ pub(super) use checks::LeaderLogs;
 const LATE_REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 /// Time for reading the committed transactions before a mistake.
 const GLANCE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time within which a broker repeats a restore in place that lacked disk space.
+const RESTORE_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 const TRASH_RETENTION: &str = "log.trash.retention.ms";
 
 /// The topic of one action.
@@ -184,13 +186,26 @@ impl Operator<'_> {
         self.heal_until_healthy(case).await?;
         // The first plan could not use the entries of unreachable brokers.
         self.restore_in_place(case).await?;
-        self.pause(500, 1_000).await;
+        self.await_restore(case).await;
         self.await_healthy().await?;
         // Faults may have left the records on too few replicas for a restore in place.
         if self.is_restore_due(case) {
             return self.restore_to_new_topic(case).await;
         }
         self.check_restored(case, &case.name.clone()).await
+    }
+
+    /// Waits until the replicas have applied a restore in place. None of them can lead before that.
+    async fn await_restore(&mut self, case: &TrashCase) {
+        let newest = self.cluster.newest_metadata().map(|it| it.end_offset);
+        let end_of = |this: &Self, id| this.cluster.machine(id).node().map(|it| it.metadata().end_offset);
+        self.wait_until(|this| this.cluster.spec.nodes().all(|id| end_of(this, id) >= newest)).await;
+        let was_full =
+            self.log.borrow().events[case.first_fault..].iter().any(|it| it.1.kind == FaultKind::DiskFull);
+        if was_full {
+            sleep(RESTORE_RETRY_TIMEOUT).await;
+        }
+        self.pause(500, 1_000).await;
     }
 
     /// Whether records were removed that no restore in place has covered.
@@ -405,6 +420,14 @@ impl Operator<'_> {
     async fn heal(&mut self, case: &mut TrashCase) {
         case.stopped = None;
         self.heal_faults();
+        // A failed log directory needs a restart.
+        let has_failed_dir = |id: &NodeId| {
+            self.cluster.machine(*id).node().is_some_and(|it| it.replication().offline_dirs > 0)
+        };
+        let failed = Vec::from_iter(self.cluster.spec.nodes().filter(has_failed_dir));
+        if !failed.is_empty() {
+            self.stop(&failed).await;
+        }
         self.nemesis.heal_everything().await;
     }
 
