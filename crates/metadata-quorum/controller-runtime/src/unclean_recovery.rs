@@ -12,13 +12,13 @@
 
 mod query;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{Operation, Resource};
 use cluster_link::QueuedControllerRequest;
-use controller::replica_logs::{LogQuery, ReportedLogEnd};
+use controller::replica_logs::{LogQuery, LogReport};
 use controller::requests::elect_leaders;
 use controller::{ControllerView, Decision, ReplicaLogs, unclean_recovery};
 use metadata::Image;
@@ -35,14 +35,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const DEFERRED_MAX: usize = 1_000;
 
 /// The results of the queries to one broker.
-#[derive(Default)]
-struct Reports {
-    ends: Vec<(LogQuery, Option<ReportedLogEnd>)>,
-    /// See [`ReplicaLogs::behind`].
-    is_behind: bool,
-    /// See [`ReplicaLogs::with_offline_replicas`].
-    has_offline_replicas: bool,
-}
+type Reports = BTreeMap<LogQuery, LogReport>;
 
 /// The dependencies of an [`UncleanRecoveryManager`].
 pub struct UncleanRecoveryOptions {
@@ -131,17 +124,9 @@ impl UncleanRecoveryManager {
         tokio::select! {
             biased;
             Some(reports) = self.reports.1.recv() => {
-                for (query, end) in reports.ends {
-                    match reports.is_behind {
-                        true => self.logs.behind.insert(query.broker),
-                        false => self.logs.behind.remove(&query.broker),
-                    };
-                    match reports.has_offline_replicas {
-                        true => self.logs.with_offline_replicas.insert(query.broker),
-                        false => self.logs.with_offline_replicas.remove(&query.broker),
-                    };
+                for (query, report) in reports {
                     self.in_flight.remove(&query);
-                    self.logs.reports.insert(query, end);
+                    self.logs.reports.insert(query, report);
                 }
             }
             // The earlier elections are over, so a failed query gets another try.

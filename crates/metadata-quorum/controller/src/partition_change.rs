@@ -287,6 +287,26 @@ pub(crate) fn leaderless_restore(partition: &PartitionRegistration) -> Option<&P
         .filter(|it| partition.leader.is_none() && it.leader_epoch == partition.leader_epoch.get())
 }
 
+/// Returns the change that leaves only the `holders` of restored records eligible, and elects the first one.
+pub(crate) fn restored_change(
+    (topic_id, index): (TopicId, PartitionIndex),
+    partition: &PartitionRegistration,
+    holders: &[NodeId],
+    restore: PartitionRestore,
+) -> PartitionChangeRecord {
+    let cleared = |list: &[NodeId]| (!list.is_empty()).then(Vec::new);
+    PartitionChangeRecord {
+        partition_id: index.get(),
+        topic_id,
+        leader: holders[0].get(),
+        isr: Some(ids(holders)),
+        eligible_leader_replicas: cleared(&partition.elr),
+        last_known_elr: cleared(&partition.last_known_elr),
+        restore: Some(restore),
+        ..PartitionChangeRecord::default()
+    }
+}
+
 /// Converts node ids to their record representation.
 pub fn ids(nodes: &[NodeId]) -> Vec<i32> {
     nodes.iter().map(|node| node.get()).collect()

@@ -3,7 +3,7 @@
 //! A report is stored under its query, which names the broker epoch and the leader epoch. A log does not change while
 //! its partition has no leader, so a report is current as long as both epochs are.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use metadata::Image;
@@ -33,15 +33,25 @@ pub struct ReportedLogEnd {
     pub offset: Offset,
 }
 
+/// The reason why a query has no log end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogQueryError {
+    /// The broker had not applied the metadata of the query.
+    Behind,
+    /// The replica's log is not open.
+    Offline,
+    /// The broker did not respond, or returned another error.
+    Failed,
+}
+
+/// The result of a [`LogQuery`].
+pub type LogReport = Result<ReportedLogEnd, LogQueryError>;
+
 /// The results of log queries, and the time since which each broker is available.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaLogs {
-    /// The result of each completed query; `None` if it failed.
-    pub reports: BTreeMap<LogQuery, Option<ReportedLogEnd>>,
-    /// The brokers that responded to their last query, but had not applied its metadata.
-    pub behind: BTreeSet<NodeId>,
-    /// The brokers that responded to their last query that a replica is offline.
-    pub with_offline_replicas: BTreeSet<NodeId>,
+    /// The result of each completed query.
+    pub reports: BTreeMap<LogQuery, LogReport>,
     available_since: BTreeMap<(NodeId, BrokerEpoch), Millis>,
 }
 

@@ -15,7 +15,7 @@ use model::{BrokerEpoch, LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, Ti
 use record_schemas::metadata::*;
 
 use crate::decision::Decision;
-use crate::replica_logs::{LogQuery, ReplicaLogs, ReportedLogEnd};
+use crate::replica_logs::{LogQuery, LogQueryError, ReplicaLogs, ReportedLogEnd};
 use crate::sessions::{BrokerSessions, SessionUpdate};
 use crate::settings::{ControllerSettings, METADATA_VERSION, METADATA_VERSION_MAX};
 use crate::token_index::TokenHmacIndex;
@@ -107,16 +107,21 @@ impl TestCluster {
         (lines.collect::<Vec<_>>().join("\n"), decision.response)
     }
 
-    /// Completes `queries` from `logs`, written like `1=5/100 2=/40` (broker=epoch/end offset). The queries to other
-    /// brokers fail.
+    /// Completes `queries` from `logs`, written like `1=5/100 2=/40 3=behind 4=offline` (broker=epoch/end offset). The
+    /// queries to other brokers fail.
     pub fn report_logs(&mut self, queries: Vec<LogQuery>, logs: &str) {
         for query in queries {
-            let end = fields(logs).get(query.broker.to_string().as_str()).map(|end| {
-                let (epoch, offset) = end.split_once('/').expect("epoch/offset");
-                let offset = Offset::new(offset.parse().expect("an offset"));
-                ReportedLogEnd { epoch: epoch.parse().ok().map(LeaderEpoch::new), offset }
-            });
-            self.replica_logs.reports.insert(query, end);
+            let report = match fields(logs).get(query.broker.to_string().as_str()).copied() {
+                None => Err(LogQueryError::Failed),
+                Some("behind") => Err(LogQueryError::Behind),
+                Some("offline") => Err(LogQueryError::Offline),
+                Some(end) => {
+                    let (epoch, offset) = end.split_once('/').expect("epoch/offset");
+                    let offset = Offset::new(offset.parse().expect("an offset"));
+                    Ok(ReportedLogEnd { epoch: epoch.parse().ok().map(LeaderEpoch::new), offset })
+                }
+            };
+            self.replica_logs.reports.insert(query, report);
         }
     }
 

@@ -8,8 +8,7 @@
 //! |---|---|
 //! | on an ElectLeaders request | any replica is available |
 //! | with `unclean.leader.election.enable` | any replica is available |
-//! | in a restored partition that awaits brokers | one without a power loss has reported records, or all have reported |
-//! | in any other restored partition | no log has the planned end, see `restored` |
+//! | in a restored partition | no log is known to have its records, see `restored` |
 //! | without an ISR and an ELR | the first replica of the last known ELR is available |
 //! | if the last complete log is lost | the same, and all available replicas have reported |
 //! | without a last known ELR either | all replicas have reported |
@@ -23,15 +22,13 @@ use std::time::Duration;
 
 use metadata::{Image, LeaderRecoveryState, PartitionRegistration, Topic};
 use model::{LeaderEpoch, NodeId, PartitionIndex, is_planted};
-use record_schemas::metadata::{
-    ChangeCause, ComparedLog, DeletedPartition, MetadataRecord, PartitionRestore,
-};
+use record_schemas::metadata::{ChangeCause, ComparedLog, MetadataRecord, PartitionRestore};
 
 use crate::cause::set_cause;
 use crate::decision::Decision;
 use crate::elect::ElectionType;
 use crate::fence::TopicElectionConfig;
-use crate::partition_change::{PartitionChangeBuilder, leaderless_restore, pending_restore};
+use crate::partition_change::{PartitionChangeBuilder, pending_restore};
 use crate::replica_logs::{LogQuery, ReportedLogEnd, most_advanced};
 use crate::unclean_recovery::restored::RestoredStep;
 use crate::view::ControllerView;
@@ -74,14 +71,14 @@ pub fn decide(view: &ControllerView<'_>) -> Decision<RecoveryProgress> {
         let trigger = match election.restored_step() {
             Some(RestoredStep::Wait) => {
                 progress.queries.extend(election.missing_reports());
-                progress.is_waiting |= election.lacks_log_end();
+                progress.is_waiting |= election.lacks_log_end() || election.awaits_brokers(Trigger::Restored);
                 continue;
             }
             Some(RestoredStep::Clean(record)) => {
                 records.push(*record);
                 continue;
             }
-            Some(RestoredStep::Unclean) => Some(Trigger::SourceFailed),
+            Some(RestoredStep::Unclean) => Some(Trigger::Restored),
             None => election.trigger(),
         };
         let Some(trigger) = trigger else { continue };
@@ -92,10 +89,6 @@ pub fn decide(view: &ControllerView<'_>) -> Decision<RecoveryProgress> {
         progress.queries.extend(election.missing_reports());
         if election.needs_all_logs(trigger) && !election.knows_all_logs() {
             progress.is_waiting = true;
-            continue;
-        }
-        if trigger == Trigger::Restored && !election.has_restored_copy() {
-            progress.is_waiting |= election.lacks_log_end();
             continue;
         }
         let mut record = election.elect();
@@ -114,19 +107,15 @@ enum Trigger {
     LastKnown,
     /// Nothing is known about the replicas, but all of them can be compared.
     AllAvailable,
-    /// A broker that a restore from the trash waits for is available.
+    /// The source of a restore from the trash is unavailable, or may lack records.
     Restored,
-    /// The source of a restore is unavailable, or may lack records.
-    SourceFailed,
 }
 
 impl Trigger {
     fn cause(self) -> ChangeCause {
         match self {
             Self::Enabled => ChangeCause::UncleanElectionEnabled,
-            Self::LastKnown | Self::AllAvailable | Self::Restored | Self::SourceFailed => {
-                ChangeCause::NoCompleteReplica
-            }
+            Self::LastKnown | Self::AllAvailable | Self::Restored => ChangeCause::NoCompleteReplica,
         }
     }
 }
@@ -223,9 +212,8 @@ impl<'a> UncleanElection<'a> {
         if self.candidates.iter().all(|it| partition.adding.contains(&it.broker)) {
             return None;
         }
-        let holders = self.awaited_by_restore();
-        if !holders.is_empty() {
-            return holders.iter().any(|node| self.is_available(*node)).then_some(Trigger::Restored);
+        if !self.awaited_by_restore().is_empty() {
+            return None;
         }
         let awaited = match *partition.isr {
             [] if partition.elr.is_empty() => {
@@ -239,41 +227,6 @@ impl<'a> UncleanElection<'a> {
             Some(node) => self.is_available(node).then_some(Trigger::LastKnown),
             None => (self.view.elr_enabled() && self.are_all_available()).then_some(Trigger::AllAvailable),
         }
-    }
-
-    /// Returns the brokers with a complete copy of a restored partition that has had no leader. They register while
-    /// that copy is still in their trash, so the ISR and the ELR cannot track them.
-    fn awaited_by_restore(&self) -> Vec<NodeId> {
-        let partition = self.partition;
-        let restore = leaderless_restore(partition);
-        let awaited = restore.into_iter().flat_map(|it| &it.awaited).map(|node| NodeId::new(*node));
-        awaited
-            .filter(|node| partition.replicas.contains(node) && self.view.image.broker(*node).is_some())
-            .collect()
-    }
-
-    /// Whether an awaited broker has returned with intact records, or none is left to wait for. An empty log may be a new disk.
-    fn has_restored_copy(&self) -> bool {
-        let have_all_returned = self.awaited_by_restore().iter().all(|node| self.is_available(*node));
-        have_all_returned && self.knows_all_logs() || self.intact_copies().any(|it| self.has_records(it))
-    }
-
-    /// Returns the candidates that a restore awaits, and that have lost no unflushed writes since the deletion.
-    fn intact_copies(&self) -> impl Iterator<Item = &LogQuery> {
-        let former = self.deleted_partition();
-        let mut awaited = self.awaited_by_restore();
-        awaited.retain(|node| former.is_none_or(|it| !it.unflushed.contains(&node.get())));
-        self.candidates.iter().filter(move |it| awaited.contains(&it.broker))
-    }
-
-    /// Returns the partition that was restored as this one.
-    fn deleted_partition(&self) -> Option<&DeletedPartition> {
-        let origin = self.topic.origin.as_ref().filter(|it| it.is_deleted_topic)?;
-        self.view.image.deleted_partition(origin.topic_id, self.index)
-    }
-
-    fn has_records(&self, candidate: &LogQuery) -> bool {
-        self.log_end(candidate).is_some_and(|end| end.offset.get() > 0)
     }
 
     /// Whether more replicas may be about to return. Unless the topic prefers availability, this includes a member
@@ -324,7 +277,7 @@ impl<'a> UncleanElection<'a> {
     }
 
     fn log_end(&self, query: &LogQuery) -> Option<ReportedLogEnd> {
-        *self.view.replica_logs.reports.get(query)?
+        self.view.replica_logs.reports.get(query)?.ok()
     }
 }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use controller::replica_logs::{LogQuery, ReportedLogEnd};
+use controller::replica_logs::{LogQuery, LogQueryError, ReportedLogEnd};
 use model::{ErrorCode, LeaderEpoch, Offset, TopicName};
 use net::Dialer;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -29,13 +29,13 @@ const BEHIND: [ErrorCode; 3] =
 
 /// Returns a result for each of `queries`, which are sorted by topic. `dialer` is `None` if the broker has no address.
 pub(super) async fn log_ends(dialer: Option<Dialer>, mut queries: Vec<(TopicName, LogQuery)>) -> Reports {
-    let (mut reports, mut error) = (Reports::default(), "no response".to_owned());
+    let (mut reports, mut error) = (failed(&queries), "no response".to_owned());
     let attempts = async {
         let Some(dialer) = dialer else { return };
         let mut backoff = BACKOFF_MIN;
         loop {
             let result = send(&dialer, &queries).await;
-            (reports.is_behind, reports.has_offline_replicas) = (false, false);
+            reports.extend(failed(&queries));
             match result {
                 Ok(response) => {
                     if let Some(code) = take_reports(&response, &mut queries, &mut reports) {
@@ -59,8 +59,11 @@ pub(super) async fn log_ends(dialer: Option<Dialer>, mut queries: Vec<(TopicName
              broker is upgraded, and that the controller can connect to its inter-broker listener"
         );
     }
-    reports.ends.extend(queries.into_iter().map(|(_, query)| (query, None)));
     reports
+}
+
+fn failed(queries: &[(TopicName, LogQuery)]) -> Reports {
+    queries.iter().map(|(_, query)| (*query, Err(LogQueryError::Failed))).collect()
 }
 
 async fn send(dialer: &Dialer, queries: &[(TopicName, LogQuery)]) -> Result<ListOffsetsResponse, String> {
@@ -74,7 +77,7 @@ async fn send(dialer: &Dialer, queries: &[(TopicName, LogQuery)]) -> Result<List
     }
 }
 
-/// Moves the queries that `response` completes to `reports`. Returns an error of those that remain.
+/// Stores the results in `reports`, and removes the completed queries. Returns an error of those that remain.
 fn take_reports(
     response: &ListOffsetsResponse,
     queries: &mut Vec<(TopicName, LogQuery)>,
@@ -87,21 +90,21 @@ fn take_reports(
     queries.retain(|(topic, query)| {
         let Some(result) = results.get(&(topic.as_str(), query.index.get())) else { return true };
         let epoch = LeaderEpoch::from_wire(result.leader_epoch);
-        let end = match ErrorCode::from_code(result.error_code) {
-            ErrorCode::None => {
-                Offset::from_wire(result.offset).map(|offset| ReportedLogEnd { epoch, offset })
-            }
-            // The partition has changed since, so no election waits for this report.
-            ErrorCode::FencedLeaderEpoch => None,
-            code => {
-                error = Some(code);
-                reports.is_behind |= BEHIND.contains(&code);
-                reports.has_offline_replicas |= code == ErrorCode::KafkaStorageError;
-                return true;
-            }
+        let end = Offset::from_wire(result.offset).map(|offset| ReportedLogEnd { epoch, offset });
+        let code = ErrorCode::from_code(result.error_code);
+        let report = match code {
+            ErrorCode::None => end.ok_or(LogQueryError::Failed),
+            ErrorCode::KafkaStorageError => Err(LogQueryError::Offline),
+            _ if BEHIND.contains(&code) => Err(LogQueryError::Behind),
+            _ => Err(LogQueryError::Failed),
         };
-        reports.ends.push((*query, end));
-        false
+        reports.insert(*query, report);
+        // After a fenced epoch, the partition has changed, so no election waits for this report.
+        let is_retried = !matches!(code, ErrorCode::None | ErrorCode::FencedLeaderEpoch);
+        if is_retried {
+            error = Some(code);
+        }
+        is_retried
     });
     error
 }

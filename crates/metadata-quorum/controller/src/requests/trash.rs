@@ -16,14 +16,14 @@ use model::{
 use private_rpc::diagnosis::{RESTORE_REPLICATION_FACTOR, RestorePlan, RestoredPartition, TrashQuery};
 use private_rpc::operations::Done;
 use record_schemas::metadata::{
-    ConfigRecord, DeletedPartition, DeletedTopic, MetadataRecord, PartitionChangeRecord, PartitionRecord,
-    PartitionRestore, TopicOrigin, TopicRecord, TrashPurge, deleted_state,
+    ConfigRecord, DeletedPartition, DeletedTopic, MetadataRecord, PartitionRecord, PartitionRestore,
+    TopicOrigin, TopicRecord, TrashPurge, deleted_state,
 };
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::{CreateTopicsRequest, from_wire_uuid, topic};
 
 use crate::decision::{ApiError, Decision};
-use crate::partition_change::ids;
+use crate::partition_change::{ids, restored_change};
 use crate::requests::create_topics;
 use crate::topics::{PARTITIONS_PER_REQUEST_MAX, index};
 use crate::view::ControllerView;
@@ -143,7 +143,8 @@ fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec
         return Err(ApiError::new(ErrorCode::PolicyViolation, message));
     }
     let change = |restored: &RestoredPartition| {
-        let partition = view.image.partition(plan.topic_id, PartitionIndex::new(restored.partition))?;
+        let index = PartitionIndex::new(restored.partition);
+        let partition = view.image.partition(plan.topic_id, index)?;
         let can_lead =
             |node: &NodeId| partition.directory(*node).is_some_and(|dir| view.can_lead(*node, dir));
         let holders = restored.holders.iter().map(|it| NodeId::new(*it));
@@ -154,22 +155,13 @@ fn restore_in_place(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec
             return None;
         }
         let isr = if is_planted!(UnrestoredFollowerInSync) { partition.isr.to_vec() } else { isr };
-        let cleared = |list: &[NodeId]| (!list.is_empty()).then(Vec::new);
-        Some(MetadataRecord::from(PartitionChangeRecord {
-            partition_id: restored.partition,
-            topic_id: plan.topic_id,
-            leader: isr.first()?.get(),
-            isr: Some(ids(&isr)),
-            eligible_leader_replicas: cleared(&partition.elr),
-            last_known_elr: cleared(&partition.last_known_elr),
-            restore: Some(PartitionRestore {
-                first_leader_epoch: partition.restore().map_or(0, |it| it.first_leader_epoch),
-                end_offset: partition.restore().map_or(0, |it| it.end_offset),
-                accepts_gap: partition.restore().is_some_and(|it| it.accepts_gap),
-                ..partition_restore(restored, partition.leader_epoch.next(), -1)
-            }),
-            ..PartitionChangeRecord::default()
-        }))
+        let restore = PartitionRestore {
+            first_leader_epoch: partition.restore().map_or(0, |it| it.first_leader_epoch),
+            end_offset: partition.restore().map_or(0, |it| it.end_offset),
+            accepts_gap: partition.restore().is_some_and(|it| it.accepts_gap),
+            ..partition_restore(restored, partition.leader_epoch.next(), -1)
+        };
+        Some(MetadataRecord::from(restored_change((plan.topic_id, index), partition, &isr, restore)))
     };
     let message =
         "Too few ISR members with the records are available. Try again, or restore into a new topic (--as).";

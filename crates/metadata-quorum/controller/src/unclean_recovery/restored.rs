@@ -9,14 +9,17 @@
 //! | Otherwise, a holder other than the source has records | An unclean election |
 //! | Otherwise, the source runs but cannot be queried | A clean election of the source |
 //! | Otherwise | An unclean election, once all holders are available |
+//!
+//! A restore that awaits stopped brokers has no planned end. Its election is clean if one of them has lost no writes, and
+//! returns with the most advanced log.
 
 use metadata::LeaderRecoveryState;
 use model::NodeId;
-use record_schemas::metadata::{MetadataRecord, PartitionChangeRecord, PartitionRestore};
+use record_schemas::metadata::{DeletedPartition, MetadataRecord, PartitionChangeRecord, PartitionRestore};
 
-use super::UncleanElection;
-use crate::partition_change::{ids, pending_restore};
-use crate::replica_logs::{LogQuery, most_advanced};
+use super::{Trigger, UncleanElection};
+use crate::partition_change::{leaderless_restore, pending_restore, restored_change};
+use crate::replica_logs::{LogQuery, LogQueryError, most_advanced};
 
 /// The next step for a restored partition.
 pub(super) enum RestoredStep {
@@ -29,8 +32,43 @@ pub(super) enum RestoredStep {
 }
 
 impl UncleanElection<'_> {
-    /// Returns `None` if the parent module's rules apply, as for a restore that awaits brokers and has no planned end.
+    /// Returns `None` if the parent module's rules apply.
     pub(super) fn restored_step(&self) -> Option<RestoredStep> {
+        let awaited = self.awaited_by_restore();
+        if awaited.is_empty() { self.planned_step() } else { self.awaited_step(&awaited) }
+    }
+
+    fn awaited_step(&self, awaited: &[NodeId]) -> Option<RestoredStep> {
+        let restore = self.partition.restore()?;
+        let returned = Vec::from_iter(self.candidates.iter().filter(|it| awaited.contains(&it.broker)));
+        if returned.is_empty() {
+            return None;
+        }
+        if self.missing_reports().next().is_some() || self.awaits_brokers(Trigger::Restored) {
+            return Some(RestoredStep::Wait);
+        }
+        // An empty log may be a new disk.
+        let copies =
+            Vec::from_iter(self.intact_copies().filter(|it| self.has_records(it)).map(|it| it.broker));
+        let complete = Vec::from_iter(copies.iter().copied().filter(|node| self.was_intact(*node)));
+        if let Some(isr) = self.with_planned_end(restore, &complete) {
+            return Some(
+                self.elect_cleanly(PartitionRestore { broker_id: isr[0].get(), ..restore.clone() }, &isr),
+            );
+        }
+        if returned.iter().any(|it| self.is_opening(it)) {
+            return Some(RestoredStep::Wait);
+        }
+        if self.view.unclean_allowed(self.topic.name.as_str()) {
+            return None;
+        }
+        let have_all_opened = returned.len() == awaited.len()
+            && self.knows_all_logs()
+            && !returned.iter().any(|it| self.has_error(it, LogQueryError::Offline));
+        Some(if have_all_opened || !copies.is_empty() { RestoredStep::Unclean } else { RestoredStep::Wait })
+    }
+
+    fn planned_step(&self) -> Option<RestoredStep> {
         let restore = pending_restore(self.partition).filter(|it| it.end_offset > 0)?;
         if self.missing_reports().next().is_some() {
             return Some(RestoredStep::Wait);
@@ -57,7 +95,7 @@ impl UncleanElection<'_> {
         }
         let is_eligible = self.partition.elr.contains(&source);
         let is_unreported = available().any(|it| it.broker == source && self.log_end(it).is_none());
-        if is_unreported && self.view.replica_logs.with_offline_replicas.contains(&source) {
+        if available().any(|it| it.broker == source && self.has_error(it, LogQueryError::Offline)) {
             // It retries. As a leader, it would seem to have lost its log after a restart.
             return Some(RestoredStep::Wait);
         }
@@ -71,13 +109,46 @@ impl UncleanElection<'_> {
         (is_eligible || is_unreported).then_some(RestoredStep::Unclean)
     }
 
-    /// Returns the source, and the replicas that had all committed records at the deletion and have lost no writes since.
+    /// Returns the brokers with a complete copy of a restored partition that has had no leader. They register while
+    /// that copy is still in their trash, so the ISR and the ELR cannot track them.
+    pub(super) fn awaited_by_restore(&self) -> Vec<NodeId> {
+        let partition = self.partition;
+        let restore = leaderless_restore(partition);
+        let awaited = restore.into_iter().flat_map(|it| &it.awaited).map(|node| NodeId::new(*node));
+        awaited
+            .filter(|node| partition.replicas.contains(node) && self.view.image.broker(*node).is_some())
+            .collect()
+    }
+
+    /// Returns the candidates that a restore awaits, and that have lost no unflushed writes since the deletion.
+    pub(super) fn intact_copies(&self) -> impl Iterator<Item = &LogQuery> {
+        let former = self.deleted_partition();
+        let mut awaited = self.awaited_by_restore();
+        awaited.retain(|node| former.is_none_or(|it| !it.unflushed.contains(&node.get())));
+        self.candidates.iter().filter(move |it| awaited.contains(&it.broker))
+    }
+
+    /// Returns the partition that was restored as this one.
+    fn deleted_partition(&self) -> Option<&DeletedPartition> {
+        let origin = self.topic.origin.as_ref().filter(|it| it.is_deleted_topic)?;
+        self.view.image.deleted_partition(origin.topic_id, self.index)
+    }
+
+    pub(super) fn has_records(&self, candidate: &LogQuery) -> bool {
+        self.log_end(candidate).is_some_and(|end| end.offset.get() > 0)
+    }
+
+    /// Returns the source, and the replicas with an intact copy.
     fn holders(&self, source: NodeId) -> Vec<NodeId> {
         let is_holder = |node: &NodeId| {
-            let is_intact = self.deleted_partition().is_some_and(|it| it.is_intact_on(node.get()));
-            (*node == source || is_intact) && self.view.image.broker(*node).is_some()
+            (*node == source || self.was_intact(*node)) && self.view.image.broker(*node).is_some()
         };
         self.partition.replicas.iter().copied().filter(is_holder).collect()
+    }
+
+    /// Whether a replica had all committed records at the deletion, and has lost no writes since.
+    fn was_intact(&self, node: NodeId) -> bool {
+        self.deleted_partition().is_some_and(|it| it.is_intact_on(node.get()))
     }
 
     /// Returns the `holders` that have the most advanced log, the best leader first, if that has the planned end.
@@ -97,28 +168,23 @@ impl UncleanElection<'_> {
 
     /// Whether a healthy broker has yet to open its copy, as in the restore of many partitions.
     fn is_opening(&self, holder: &LogQuery) -> bool {
-        self.log_end(holder).is_none()
-            && self.view.replica_logs.behind.contains(&holder.broker)
+        self.has_error(holder, LogQueryError::Behind)
             && (!self.is_degraded(holder.broker) || self.view.image.are_most_brokers_degraded())
+    }
+
+    fn has_error(&self, query: &LogQuery, error: LogQueryError) -> bool {
+        self.view.replica_logs.reports.get(query) == Some(&Err(error))
     }
 
     fn is_degraded(&self, node: NodeId) -> bool {
         self.view.image.is_replica_degraded(self.partition, node)
     }
 
-    /// Makes the source of `restore` the leader.
+    /// Elects the first member of `isr`.
     fn elect_cleanly(&self, restore: PartitionRestore, isr: &[NodeId]) -> RestoredStep {
-        let cleared = |list: &[NodeId]| (!list.is_empty()).then(Vec::new);
         let record = PartitionChangeRecord {
-            partition_id: self.index.get(),
-            topic_id: self.topic.id,
-            leader: restore.broker_id,
-            isr: Some(ids(isr)),
             leader_recovery_state: LeaderRecoveryState::Recovered.to_wire(),
-            eligible_leader_replicas: cleared(&self.partition.elr),
-            last_known_elr: cleared(&self.partition.last_known_elr),
-            restore: Some(restore),
-            ..PartitionChangeRecord::default()
+            ..restored_change((self.topic.id, self.index), self.partition, isr, restore)
         };
         RestoredStep::Clean(Box::new(record.into()))
     }

@@ -144,21 +144,23 @@ fn election(cluster: &TestCluster) -> String {
 
 #[test]
 fn a_restored_partition_elects_its_leader_by_the_opened_logs() {
-    for (fenced, behind, logs, expected) in [
-        ("", "", "1=7/9 2=7/9 3=7/9 4=7/9", "2,1,3"),
-        ("", "", "1=7/8 2=7/9 3=6/9 4=6/12", "2"),
-        ("", "", "1=7/9 2=7/4 3=7/9 4=/0", "1,3"),
-        ("", "", "1=7/7 2=7/4 3=7/8 4=/0", "3 unclean"),
-        ("", "", "1=/0 2=7/4 3=/0 4=7/6", "4 unclean"),
-        ("", "", "", "2 unconfirmed"),
-        ("2", "", "1=7/9 3=7/9", "1,3"),
-        ("2", "", "1=7/7 3=7/8", "3 unclean"),
-        ("2", "", "1=/0 3=/0 4=7/6", "offline"),
-        ("1,3", "", "2=7/4 4=7/2", "offline"),
-        ("1,3,4", "", "2=7/9", "2"),
-        ("", "2", "1=7/9 3=7/8", "1"),
-        ("", "2", "1=7/8 3=7/8", "offline"),
-        ("", "1,2,3", "", "offline"),
+    for (fenced, logs, expected) in [
+        ("", "1=7/9 2=7/9 3=7/9 4=7/9", "2,1,3"),
+        ("", "1=7/8 2=7/9 3=6/9 4=6/12", "2"),
+        ("", "1=7/9 2=7/4 3=7/9 4=/0", "1,3"),
+        ("", "1=7/7 2=7/4 3=7/8 4=/0", "3 unclean"),
+        ("", "1=/0 2=7/4 3=/0 4=7/6", "4 unclean"),
+        ("", "", "2 unconfirmed"),
+        ("2", "1=7/9 3=7/9", "1,3"),
+        ("2", "1=7/7 3=7/8", "3 unclean"),
+        ("2", "1=/0 3=/0 4=7/6", "offline"),
+        ("1,3", "2=7/4 4=7/2", "offline"),
+        ("1,3,4", "2=7/9", "2"),
+        ("", "1=7/9 2=behind 3=7/8", "1"),
+        ("", "1=7/8 2=behind 3=7/8", "offline"),
+        ("", "1=behind 2=behind 3=behind", "offline"),
+        ("", "1=7/9 2=offline 3=7/9", "1,3"),
+        ("", "1=/0 2=offline 3=/0 4=7/6", "offline"),
     ] {
         for settings in ["", "feature eligible.leader.replicas.version=1"] {
             let mut cluster = restore_from_second(settings);
@@ -167,9 +169,8 @@ fn a_restored_partition_elects_its_leader_by_the_opened_logs() {
                 crate::fence::fence(&cluster.view(), NodeId::new(node), &mut records);
                 cluster.replay(&records);
             }
-            cluster.replica_logs.behind = ids(behind).into_iter().map(NodeId::new).collect();
             cluster.recover(logs);
-            assert_eq!(election(&cluster), expected, "{settings}: fenced {fenced}, behind {behind}, {logs}");
+            assert_eq!(election(&cluster), expected, "{settings}: fenced {fenced}, {logs}");
         }
     }
 }
@@ -198,16 +199,24 @@ fn a_returning_broker_elects_no_leader_for_a_restore_without_the_logs() {
 }
 
 #[test]
-fn an_awaited_broker_does_not_lead_before_it_reports_its_copy() {
-    let mut cluster = cluster("broker 1\n broker 2\n t-0 replicas=1,2 isr=1 leader=1");
-    delete(&mut cluster);
-    let mut awaiting = RestorePlan { is_deleted_topic: true, ..plan("u", &["1"]) };
-    awaiting.partitions[0].end_offset = -1;
-    restore(&mut cluster, awaiting);
-    for (logs, expected) in [("2=7/4", "offline"), ("1=7/9 2=7/4", "1 unclean")] {
-        cluster.replica_logs.reports.clear();
+fn an_awaited_broker_leads_cleanly_only_with_the_most_advanced_log() {
+    for (other, logs, expected) in [
+        ("", "2=7/4", "offline"),
+        ("", "1=7/9 2=7/4", "1 unconfirmed"),
+        ("", "1=7/3 2=7/4", "2 unclean"),
+        ("", "1=/0 2=7/4", "2 unclean"),
+        ("fenced", "1=7/9", "1 unconfirmed"),
+        ("fenced", "1=offline", "offline"),
+        ("fenced", "1=behind", "offline"),
+    ] {
+        let mut cluster = cluster(&format!("broker 1\n broker 2 {other}\n t-0 replicas=1,2 isr=1 leader=1"));
+        delete(&mut cluster);
+        let mut awaiting = RestorePlan { is_deleted_topic: true, ..plan("u", &["1"]) };
+        awaiting.partitions[0].end_offset = -1;
+        restore(&mut cluster, awaiting);
+        cluster.now = cluster.now.after(Duration::from_secs(60));
         cluster.recover(logs);
-        assert_eq!(election(&cluster), expected);
+        assert_eq!(election(&cluster), expected, "{other} {logs}");
     }
 }
 
