@@ -118,6 +118,19 @@ impl<'a> NewTopicRestore<'a> {
         usable.max_by_key(|(_, entry)| (entry.epoch, entry.end)).map(|(position, _)| position)
     }
 
+    /// Returns the topics that may have the entry. If the origin was deleted and restored since, its entries have followed it.
+    pub fn sources(&self, image: &'a Image) -> Vec<(&'a str, TopicId)> {
+        let mut sources = vec![(self.origin.topic.as_str(), self.origin.topic_id)];
+        if !self.origin.is_deleted_topic {
+            let name = |id| match image.topic_by_id(id) {
+                Some(live) => Some(live.name.as_str()),
+                None => image.deleted_topic(id).map(|it| it.name.as_str()),
+            };
+            sources.extend(image.successors(self.origin.topic_id).filter_map(|id| Some((name(id)?, id))));
+        }
+        sources
+    }
+
     /// Returns the topics to search if the origin has no usable entry, since this broker may have missed an earlier restore.
     pub fn predecessors<'i>(&self, image: &'i Image) -> Vec<(&'i str, TopicId)> {
         if !self.origin.is_deleted_topic {

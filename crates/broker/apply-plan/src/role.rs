@@ -1,7 +1,7 @@
 //! Derives the inputs of a replica's role change from the metadata. The `replica` crate makes the transition.
 
 use metadata::PartitionRegistration;
-use model::{LeaderEpoch, NodeId};
+use model::{LeaderEpoch, NodeId, Offset};
 use record_schemas::metadata::{BalancerMove, MoveKind, PartitionRestore};
 use replica::PartitionAssignment;
 
@@ -28,6 +28,8 @@ pub struct RolePlan<'a> {
     pub is_complete: bool,
     /// The first leader epoch of a restored partition that it leads. Producer sequences from before do not continue.
     pub forgets_sequences_before: Option<LeaderEpoch>,
+    /// The offset that the log must reach, if the replica leads a copy of trash entries and may have been elected without them.
+    pub unconfirmed_end: Option<Offset>,
     /// Whether the balancer is about to give the leadership to another broker.
     pub is_handing_over: bool,
     /// The balancer's running copy to this broker.
@@ -81,6 +83,7 @@ pub fn plan(view: BrokerView<'_>, key: PartitionKey) -> Option<RolePlan<'_>> {
         is_complete: partition.isr.contains(&node) || partition.elr.contains(&node),
         forgets_sequences_before: (first_epoch > 0 && partition.leader == Some(node))
             .then(|| LeaderEpoch::new(first_epoch)),
+        unconfirmed_end: unconfirmed_end(view, key),
         is_handing_over: is_handing_over(partition, node),
         incoming: balancer::incoming(partition, node).map(|it| PlannedCopy {
             started_at: it.time,
@@ -88,6 +91,15 @@ pub fn plan(view: BrokerView<'_>, key: PartitionKey) -> Option<RolePlan<'_>> {
                 && it.goal != BalancerMove::REPAIR_GOAL,
         }),
     })
+}
+
+fn unconfirmed_end(view: BrokerView<'_>, key: PartitionKey) -> Option<Offset> {
+    let partition = view.partition(key).filter(|it| it.leader == Some(view.node))?;
+    let restore = partition.restore().filter(|it| !it.entry_id.is_empty())?;
+    let is_copy = !view.image.topic_by_id(key.0)?.origin.as_ref()?.is_deleted_topic;
+    // A restore starts in an unclean epoch, which may have no leader.
+    let is_first_leader = partition.leader_epoch <= partition.unclean_epoch().next();
+    Offset::from_wire(restore.end_offset).filter(|_| is_copy && is_first_leader)
 }
 
 /// Whether the leader of `epoch` keeps its options although its topic's configs change. A leader that this step deposes must

@@ -227,7 +227,7 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
         found.push((FaultKind::SegmentMissing, error, Some(offsets.start)));
     }
     if known.is_superseded
-        || (known.lacks_trash_entry && matches!(state.replica.role(), ReplicaRole::Leader(_)))
+        || (known.lacks_restored_records && matches!(state.replica.role(), ReplicaRole::Leader(_)))
     {
         found.push((FaultKind::Superseded, log.dir().display().to_string(), None));
     }

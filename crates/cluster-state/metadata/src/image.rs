@@ -213,11 +213,14 @@ impl Image {
     }
 
     /// Returns the ID of the last topic that continues this one through restores, which may be the topic itself.
-    pub fn last_successor(&self, mut id: TopicId) -> TopicId {
-        while let Some(topic) = self.deleted_topic(id).filter(|it| !it.restored_as.is_zero()) {
-            id = topic.restored_as;
-        }
-        id
+    pub fn last_successor(&self, id: TopicId) -> TopicId {
+        self.successors(id).last().unwrap_or(id)
+    }
+
+    /// Returns the IDs that a topic got from each of its restores, in their order.
+    pub fn successors(&self, id: TopicId) -> impl Iterator<Item = TopicId> {
+        let next = move |id: &TopicId| Some(self.deleted_topic(*id)?.restored_as).filter(|it| !it.is_zero());
+        std::iter::successors(next(&id), next)
     }
 
     /// Whether this topic was deleted, possibly again after a restore, and has since expired or was purged.

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use disk::{Disk, OpenMode};
-use private_rpc::diagnosis::{RestorePlan, TrashQuery};
-use private_rpc::operations::{CommitRestore, PurgeTrash, RestoreRecords, RestoreTopic};
+use private_rpc::diagnosis::{RestorePlan, TrashQuery, fault_kind};
+use private_rpc::operations::{CommitRestore, DescribeNode, PurgeTrash, RestoreRecords, RestoreTopic};
 
 use crate::corrupt_entries::{POSITIONS, check_restored, check_served, segment_in_trash, start};
-use crate::restored_offsets::delete;
-use crate::support::records::{batch, delete_records, leader_and_isr, produce, wait_for_isr};
+use crate::restored_offsets::{delete, restore};
+use crate::support::records::{
+    batch, configure, delete_records, leader_and_isr, produce, reassign, wait_for_isr,
+};
 use crate::support::{Cluster, run, trash};
 
 /// Deletes `t`, and returns a verified plan that restores it from broker 2.
@@ -22,7 +24,7 @@ async fn delete_and_plan(cluster: &Cluster) -> RestorePlan {
     plan
 }
 
-async fn commit(cluster: &Cluster, plan: RestorePlan) {
+pub async fn commit(cluster: &Cluster, plan: RestorePlan) {
     let controller = cluster.client_at(1, 9093).await;
     controller.invoke(CommitRestore { plan }).await.expect("the topic is restored");
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -165,22 +167,32 @@ fn a_replica_that_cannot_open_its_copy_retries_without_a_restart() {
     }
 }
 
+/// Deletes four records of `t`, and returns a plan that restores them as `u`, with its source.
+async fn trim_and_plan(cluster: &Cluster) -> (RestorePlan, i32) {
+    let client = cluster.client(2).await;
+    // The last deleted record shares a segment with a live one.
+    assert_eq!(produce(&client, "t", -1, batch(&["a", "b"], None)).await, Ok(3));
+    assert_eq!(delete_records(&client, "t", 4, 5_000).await, "low 4");
+    plan_new_topic(cluster).await
+}
+
+pub async fn plan_new_topic(cluster: &Cluster) -> (RestorePlan, i32) {
+    let query = TrashQuery {
+        topic: "t".to_owned(),
+        target: "u".to_owned(),
+        is_dry_run: true,
+        ..TrashQuery::default()
+    };
+    let plan = cluster.client(1).await.invoke(RestoreRecords { query }).await.expect("a plan");
+    let source = plan.partitions[0].holders[0];
+    (plan, source)
+}
+
 #[test]
 fn a_new_topic_gets_its_records_from_a_source_that_crashed_before_it_opened_them() {
     run(async {
         let mut cluster = start(&[2, 3, 4]).await;
-        let client = cluster.client(2).await;
-        // The last deleted record shares a segment with a live one.
-        assert_eq!(produce(&client, "t", -1, batch(&["a", "b"], None)).await, Ok(3));
-        assert_eq!(delete_records(&client, "t", 4, 5_000).await, "low 4");
-        let query = TrashQuery {
-            topic: "t".to_owned(),
-            target: "u".to_owned(),
-            is_dry_run: true,
-            ..TrashQuery::default()
-        };
-        let plan = client.invoke(RestoreRecords { query }).await.expect("a plan");
-        let source = plan.partitions[0].holders[0];
+        let (plan, source) = trim_and_plan(&cluster).await;
         cluster.disk(source).exhaust_descriptors_after(Some(0));
         commit(&cluster, plan).await;
         // A log query times out after 5 s.
@@ -192,4 +204,93 @@ fn a_new_topic_gets_its_records_from_a_source_that_crashed_before_it_opened_them
         check_served(&cluster, "u", 4).await;
         cluster.stop_all().await;
     });
+}
+
+#[test]
+fn a_new_topic_gets_its_records_if_their_topic_is_deleted_meanwhile() {
+    for restored_as in [None, Some("t"), Some("v")] {
+        run(async {
+            let mut cluster = start(&[2, 3, 4]).await;
+            let client = cluster.client(1).await;
+            let (plan, source) = trim_and_plan(&cluster).await;
+            cluster.stop(source).await;
+            commit(&cluster, plan).await;
+            delete(&client, "t").await;
+            if let Some(name) = restored_as {
+                restore(&client, "t", name).await;
+            }
+            cluster.boot(source).await;
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            client.invoke(PurgeTrash { query: TrashQuery::default() }).await.expect("a purge");
+            wait_for_isr(&client, "u", &format!("{source} [2, 3, 4]")).await;
+            check_served(&cluster, "u", 4).await;
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn a_new_topic_without_its_source_retains_the_other_entries_and_reports_an_empty_leader() {
+    run(async {
+        let mut cluster = start(&[2, 3]).await;
+        let client = cluster.client(1).await;
+        let (plan, source) = trim_and_plan(&cluster).await;
+        let other = if source == 2 { 3 } else { 2 };
+        cluster.stop(source).await;
+        commit(&cluster, plan).await;
+        client.invoke(PurgeTrash { query: TrashQuery::default() }).await.expect("a purge");
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert!(trash::entries(&client).await.iter().any(|it| it.broker_id == other));
+        configure(&client, 2, "u", "unclean.leader.election.enable", "true").await;
+        wait_for_isr(&client, "u", &format!("{other} [{other}]")).await;
+        assert!(is_reported(&cluster, other).await);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_new_topic_gets_its_records_if_their_topic_has_left_the_source_meanwhile() {
+    run(async {
+        let mut cluster = start(&[2, 3]).await;
+        let client = cluster.client(1).await;
+        let (plan, source) = trim_and_plan(&cluster).await;
+        cluster.stop(source).await;
+        commit(&cluster, plan).await;
+        reassign(&client, "t", &[4]).await;
+        wait_for_isr(&client, "t", "4 [4]").await;
+        cluster.boot(source).await;
+        wait_for_isr(&client, "u", &format!("{source} [2, 3]")).await;
+        check_served(&cluster, "u", 4).await;
+        assert!(!is_reported(&cluster, source).await);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_new_topic_whose_entry_is_shortened_after_its_verification_is_reported() {
+    for replicas in [vec![2], vec![2, 3]] {
+        run(async {
+            let cluster = start(&replicas).await;
+            assert_eq!(delete_records(&cluster.client(2).await, "t", 2, 5_000).await, "low 2");
+            let (plan, source) = plan_new_topic(&cluster).await;
+            let segment = segment_in_trash(&cluster, source, 1).await;
+            cluster.disk(source).flip(&segment, POSITIONS[3], 1).expect("it exists");
+            commit(&cluster, plan).await;
+            check_served(&cluster, "u", 1).await;
+            assert!(is_reported(&cluster, source).await);
+            cluster.stop_all().await;
+        });
+    }
+}
+
+/// Whether `broker` reports that `u` lacks restored records.
+async fn is_reported(cluster: &Cluster, broker: i32) -> bool {
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let facts = cluster.client(broker).await.invoke(DescribeNode {}).await.expect("the facts");
+    facts
+        .records
+        .expect("a broker")
+        .faults
+        .iter()
+        .any(|it| it.topic == "u" && it.kind == fault_kind::SUPERSEDED)
 }

@@ -11,6 +11,7 @@ use wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterRe
 use wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use wire::messages::{AlterReplicaLogDirsRequest, WriteTxnMarkersRequest, text, topic};
 
+use crate::restored_leaders::{commit, plan_new_topic};
 use crate::restored_offsets::{delete, restore};
 use crate::support::records::{batch, configure, create_on, delete_records, leader, produce, wait_for_isr};
 use crate::support::transactions::{PROTOCOLS, TxnProducer, TxnProtocol, read, wait_for_values};
@@ -367,6 +368,44 @@ fn a_transaction_is_in_doubt_if_the_awaited_broker_has_lost_power() {
         case.cluster.ready(2).await;
         case.end_in_doubt("u", 2).await;
         case.expect("u", None).await;
+        case.cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_replica_that_has_copied_the_awaited_log_writes_the_outcome() {
+    check(&[2, 3], async |case| {
+        case.cluster.stop(3).await;
+        wait_for_isr(&case.client, "t", "2 [2]").await;
+        delete(&case.client, "t").await;
+        case.cluster.boot(3).await;
+        case.cluster.ready(3).await;
+        tokio::time::sleep(QUERIES).await;
+        case.cluster.stop(2).await;
+        restore(&case.client, "t", "u").await;
+        case.cluster.boot(2).await;
+        wait_for_isr(&case.client, "u", "2 [2, 3]").await;
+        case.cluster.stop(2).await;
+        case.end(case.commit).await;
+        case.expect("u", None).await;
+    });
+}
+
+#[test]
+fn a_truncated_copy_that_ends_with_a_marker_does_not_expire() {
+    run(async {
+        let mut case = Box::pin(Case::start(&[2, 3], TxnProtocol::V1, true)).await;
+        case.complete(true).await;
+        assert_eq!(delete_records(&case.cluster.client(2).await, "t", 2, 5_000).await, "low 2");
+        let (plan, source) = plan_new_topic(&case.cluster).await;
+        case.cluster.stop(source).await;
+        commit(&case.cluster, plan).await;
+        configure(&case.client, 2, "u", "unclean.leader.election.enable", "true").await;
+        leader(&case.client, "u").await;
+        case.cluster.boot(source).await;
+        tokio::time::sleep(20 * QUERIES).await;
+        let entries = entries(&case.client).await;
+        assert!(entries.iter().any(|it| it.topic == "u" && it.cause == "stray"), "{entries:?}");
         case.cluster.stop_all().await;
     });
 }

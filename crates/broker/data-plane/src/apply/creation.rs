@@ -37,13 +37,20 @@ impl MetadataApplier {
     pub(super) async fn reopen_replicas(&mut self) -> Vec<PartitionKey> {
         let now = self.plane.options.clock.now();
         let keys = Vec::from_iter(self.unopened.extract_if(.., |_, due| *due <= now).map(|(key, _)| key));
-        for key in &keys {
-            let partition = self.plane.remove(*key).expect("the removal of a replica cancels its retry");
-            self.dir_counts[partition.peek().dir] -= 1;
-            partition.waiters.wake();
+        if keys.is_empty() {
+            return keys;
         }
-        if !keys.is_empty() {
-            self.open_replicas(&keys).await;
+        // They stay hosted until they are replaced, so that they are reported as offline meanwhile.
+        let hosted = |key: &PartitionKey| self.plane.partition(*key).expect("a removal cancels the retry");
+        let offline = Vec::from_iter(keys.iter().map(hosted));
+        for partition in &offline {
+            self.dir_counts[partition.peek().dir] -= 1;
+        }
+        // A removed log may have the last records of an entry.
+        self.finish_removals().await;
+        self.open_replicas(&keys).await;
+        for partition in offline {
+            partition.waiters.wake();
         }
         keys
     }
@@ -72,8 +79,12 @@ impl MetadataApplier {
         let topic = view.image.topic_by_id(key.0).expect("the topic of a new replica exists");
         let registration = topic.partition(key.1).expect("the partition of a new replica exists");
         let name = TopicPartition { topic: topic.name.clone(), partition: key.1 };
-        let has_log = self.loaded.contains_key(&name);
-        let source = if has_log { None } else { RestoreSource::find(&self.plane, view, key, &name) };
+        let is_loaded = |name: &TopicPartition| self.loaded.contains_key(name);
+        let source = if is_loaded(&name) {
+            None
+        } else {
+            RestoreSource::find(&self.plane, view, key, &name, is_loaded)
+        };
         let (found, trash_dir) = (self.startup_log(&name), source.as_ref().map(|it| it.dir));
         let placement = placement::plan(registration, view.node, &self.local_dirs(), found, trash_dir);
         self.record_placement(key, &name, placement);

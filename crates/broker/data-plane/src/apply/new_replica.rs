@@ -59,8 +59,7 @@ pub(super) fn open_partition(
     };
     let high_watermark = opened.as_ref().map_or(Offset::ZERO, |(_, it)| *it);
     let log = opened.map(|(log, _)| log);
-    let awaits_retry =
-        source.is_some_and(|it| log.as_ref().is_err_and(|error| it.awaits_live || is_temporary(error)));
+    let awaits_retry = source.is_some() && matches!(log, Err(LogError::Io { .. }));
     let unopened = match &log {
         Err(LogError::Corrupt { path: file, reason }) => {
             Some((path, format!("{}: {reason}", file.display())))
@@ -85,12 +84,8 @@ pub(super) fn open_partition(
     let mut state =
         PartitionState::new(plane.options.node, log, high_watermark, settings, remote, dir_and_failed);
     (state.faults.is_superseded, state.faults.unopened) = (is_superseded, unopened);
-    (state.faults.lacks_trash_entry, state.faults.awaits_restore_retry) = (lacks_entry, awaits_retry);
+    (state.faults.lacks_restored_records, state.faults.awaits_restore_retry) = (lacks_entry, awaits_retry);
     Partition::new(key, name, state)
-}
-
-fn is_temporary(error: &LogError) -> bool {
-    error.is_full() || error.is_exhausted()
 }
 
 /// Returns the replica's log with its high watermark. Another log at its path goes to the trash.
@@ -151,7 +146,7 @@ fn create_log(plane: &PlaneState, new_replica: &NewReplica) -> Result<(Log, Offs
             leader_epoch: source.leader_epoch,
         };
         match trash.restore(&source.entry, source.live.as_deref(), &new) {
-            Err(error) if source.leader_epoch.is_none() && !is_temporary(&error) => {
+            Err(error) if source.leader_epoch.is_none() && !error.is_temporary() => {
                 tracing::warn!(partition = %name, %error, "cannot restore a follower's log; copying it from the leader");
             }
             restored => return restored,

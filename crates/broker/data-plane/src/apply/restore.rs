@@ -41,19 +41,21 @@ pub(super) struct RestoreSource {
 }
 
 impl RestoreSource {
-    /// Finds this broker's entry for a partition of a restored topic.
+    /// Finds this broker's entry for a partition of a restored topic. `is_unclaimed` tells whether a log that was loaded at
+    /// startup has yet to be hosted or removed.
     pub(super) fn find(
         plane: &PlaneState,
         view: BrokerView<'_>,
         key: PartitionKey,
         name: &TopicPartition,
+        is_unclaimed: impl Fn(&TopicPartition) -> bool,
     ) -> Option<Self> {
         let restore = NewTopicRestore::of(view, key)?;
         let (origin, index) = (restore.origin, key.1);
         let choose = |entries: &[(usize, Entry)]| {
             restore.choose(entries.iter().map(|(_, entry)| candidate(entry))).map(|at| entries[at].clone())
         };
-        let own = entries_of(plane, &[(&origin.topic, origin.topic_id)], index);
+        let own = entries_of(plane, &restore.sources(view.image), index);
         let chosen =
             choose(&own).or_else(|| choose(&entries_of(plane, &restore.predecessors(view.image), index)));
         let Some((dir, mut entry)) = chosen else {
@@ -62,12 +64,15 @@ impl RestoreSource {
             }
             return None;
         };
-        let live = live_dir(plane, (origin.topic_id, index), &mut entry, &own);
+        let current = (view.image.last_successor(origin.topic_id), index);
         let is_hosted =
-            view.image.partition(origin.topic_id, index).is_some_and(|it| it.replicas.contains(&view.node));
+            view.image.partition(current.0, index).is_some_and(|it| it.replicas.contains(&view.node));
+        let is_opening = plane.partition(current).is_none_or(|it| it.peek().faults.awaits_restore_retry);
+        let live = live_dir(plane, (entry.topic_id.unwrap_or_default(), index), &mut entry, &own);
         Some(Self {
             dir,
-            awaits_live: entry.precedes_log() && is_hosted && live.is_none(),
+            awaits_live: entry.precedes_log()
+                && ((is_hosted && is_opening) || is_unclaimed(&entry.partition)),
             live,
             continues_topic: origin.is_deleted_topic,
             has_other_source: restore.has_other_source,
@@ -92,7 +97,9 @@ pub(crate) fn live_dir(
         log.update_outcomes(entry);
         Some(log.dir().to_owned())
     });
-    let trashed = entries.iter().find(|it| it.1.reason.cause == TrashCause::TopicDeleted);
+    let trashed = entries
+        .iter()
+        .find(|it| it.1.reason.cause == TrashCause::TopicDeleted && it.1.topic_id == entry.topic_id);
     live.or_else(|| trashed.map(|it| it.1.path.clone()))
 }
 

@@ -37,7 +37,7 @@ impl MetadataApplier {
             }
             match transition {
                 RoleTransition::BecomeFollower { leader, epoch } => {
-                    partition.peek().faults.lacks_trash_entry = false;
+                    partition.peek().faults.lacks_restored_records = false;
                     fetcher_changes.follow(leader, epoch, partition.clone());
                 }
                 RoleTransition::BecomeLeader { .. } | RoleTransition::Stop => fetcher_changes.stop(key),
@@ -84,6 +84,9 @@ fn assign(
         && let Err(error) = log.set_tombstone_end(log.tombstone_end().min(log.end_offset()))
     {
         tracing::warn!(%error, "cannot lower the offset of removed tombstones; followers may copy the log again");
+    }
+    if state.log.as_ref().zip(plan.unconfirmed_end).is_some_and(|(log, end)| log.end_offset() < end) {
+        state.faults.lacks_restored_records = true;
     }
     if matches!(transition, RoleTransition::BecomeFollower { .. }) {
         let mut log = state.log.as_mut().filter(|_| !plan.is_complete);

@@ -37,9 +37,9 @@ pub struct FaultState {
     pub is_tiering_unset: bool,
     /// Whether it is the only replica, and the log that it last served is missing.
     pub is_superseded: bool,
-    /// Whether a restored log was created empty, because its trash entry no longer existed. Following a leader
+    /// Whether a restored log lacks records, because the broker had no trash entry or a damaged one. Following a leader
     /// clears it.
-    pub lacks_trash_entry: bool,
+    pub lacks_restored_records: bool,
     /// Whether its trash entry cannot be restored yet, as for lack of disk space.
     pub awaits_restore_retry: bool,
     /// The offsets of the batches that follow a gap.

@@ -70,8 +70,11 @@ impl<'a> Restores<'a> {
     fn of(plane: &'a PlaneState, image: &'a Image) -> Self {
         let mut targets: BTreeMap<TopicId, Vec<&Topic>> = BTreeMap::new();
         for topic in image.topics() {
-            if let Some(origin) = &topic.origin {
-                targets.entry(origin.topic_id).or_default().push(topic);
+            let Some(origin) = &topic.origin else { continue };
+            // The entries of a topic follow it through its deletion and restore.
+            let later = image.successors(origin.topic_id).filter(|_| !origin.is_deleted_topic);
+            for source in later.chain([origin.topic_id]) {
+                targets.entry(source).or_default().push(topic);
             }
         }
         Self { plane, image, targets }

@@ -202,8 +202,8 @@ fn fault_fix(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Str
         ),
         (fault_kind::SUPERSEDED, _) => format!(
             "find that log: its directory was moved, or the disk of {path} is mounted over it. `kastle log dump` reads its \
-             segments; produce again the records that the topic lacks. If the topic was just restored, its trash entry \
-             no longer existed: `kastle trash list` shows other copies. Restarting broker {id} ends this report"
+             segments; produce again the records that the topic lacks. If the topic was just restored, this broker did not \
+             get its records: restore another copy from `kastle trash list` before it expires. Restarting broker {id} ends this report"
         ),
         (_, Some(other)) => format!(
             "broker {other} has another in-sync copy. Stop broker {id}, run `mv {path} {path}.{}-stray` on its machine, \

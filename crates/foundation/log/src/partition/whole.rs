@@ -9,7 +9,7 @@ use model::{Offset, TopicPartition, TrashCause};
 use crate::error::LogError;
 use crate::partition::{Log, RecoveryParams};
 use crate::trash::remove::Retired;
-use crate::trash::{Disposal, Entry, LogTrash, NewLog, Trash};
+use crate::trash::{Disposal, Entry, EntryReader, LogTrash, NewLog, Trash};
 
 /// A log that is out of service.
 pub enum ClosedLog {
@@ -79,6 +79,22 @@ impl Trash {
         self.restore_with((entry, live), new, |entry, dir, path| self.complete((entry, live), dir, path, new))
     }
 
+    /// Whether `entry` has offsets from `start` on, and compaction has removed all their batches. A copy that ends before
+    /// its entry for any other reason lacks records.
+    fn is_compacted_from(
+        self: &Arc<Self>,
+        start: Offset,
+        (entry, live): (&Entry, Option<&Path>),
+    ) -> Result<bool, LogError> {
+        if start >= entry.end {
+            return Ok(false);
+        }
+        match EntryReader::open(self.clone(), entry.clone(), live, start) {
+            Err(error) if disk::is_temporary(&error) => Err(LogError::io("read", &entry.path)(error)),
+            rest => Ok(rest.is_ok_and(|it| it.size_bytes == 0)),
+        }
+    }
+
     /// Opens the log in `dir`, makes it that of the new partition, and renames it to `path`.
     fn complete(
         self: &Arc<Self>,
@@ -108,6 +124,9 @@ impl Trash {
             recovery_trash,
         )?;
         if is_part {
+            if self.is_compacted_from(log.end_offset, (entry, live))? {
+                log.roll(entry.end)?;
+            }
             log.truncate_copy_after(entry.end, self.context.now())?;
         }
         if is_part || lacks_txn_index {

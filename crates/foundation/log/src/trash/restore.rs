@@ -123,12 +123,13 @@ impl Trash {
         let disk = self.disk();
         self.create_home()?;
         disk.create_dir_all(to)?;
+        // The log is listed first, because it may move this segment to the trash at any time.
+        let shared = self.live_segments(entry, live)?.pop_first().filter(|(base, _)| *base < entry.end);
         let mut segments = self.segments_of(&self.related_entries(entry))?;
         segments.split_off(&entry.end.max(entry.start.next()));
         let first =
             segments.range(..=new.start.min(entry.start)).next_back().map_or(Offset::ZERO, |(base, _)| *base);
         let mut segments = segments.split_off(&first);
-        let shared = self.live_segments(entry, live)?.pop_first().filter(|(base, _)| *base < entry.end);
         segments.retain(|base, _| shared.is_none_or(|(shared, _)| shared != *base));
         segments.iter().try_for_each(|(base, dir)| link_segment(disk, dir, *base, to))?;
         let end =

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | The most advanced log is a holder's, and has the planned end | A clean election. Holders with equal logs form the ISR. |
 //! | Otherwise, a holder other than the source has records | An unclean election |
+//! | Otherwise, the source cannot open its copy | No election without a request |
 //! | Otherwise, the source runs but cannot be queried | A clean election of the source |
 //! | Otherwise | An unclean election, once all holders are available |
 //!
@@ -96,7 +97,7 @@ impl UncleanElection<'_> {
         let is_eligible = self.partition.elr.contains(&source);
         let is_unreported = available().any(|it| it.broker == source && self.log_end(it).is_none());
         if available().any(|it| it.broker == source && self.has_error(it, LogQueryError::Offline)) {
-            // It retries. As a leader, it would seem to have lost its log after a restart.
+            // As a leader, it would seem to have lost its log after a restart.
             return Some(RestoredStep::Wait);
         }
         if is_unreported && (is_eligible || self.partition.isr.contains(&source)) {

@@ -173,6 +173,7 @@ impl Scenario {
         };
         let (mut copy, _) = self.trash.restore(&entry, Some(Path::new(DIR)), &new).expect("no fault");
         let end = copy.end_offset();
+        assert!(end >= entry.end, "a copy that ends at {end} is reported as incomplete: {entry:?}");
         let last = copy.batch_at(end.plus(-1)).expect("no fault").expect("a fetch can reach the end");
         // Only a batch that starts before the log, and so has one record in it, cannot be extended.
         assert!(last.count > 0 || read_committed(&mut copy).len() <= 1, "it ends with an empty batch");

@@ -8,7 +8,9 @@ use disk::{Crash, Disk, MemDisk, OpenMode, write_atomically};
 use model::{Offset, TrashCause};
 use records::batch::Batches;
 
-use super::{because, last_entry, open_at, open_trash, partition, path, read, write, write_log};
+use super::{
+    because, last_entry, open_at, open_trash, partition, path, read, restore_as_new, write, write_log,
+};
 use crate::dirs::log_dir::TRASH_ENTRY_FILE;
 use crate::partition::tests::{DIR, append, options, topic_id};
 use crate::partition::{Log, RecoveryParams};
@@ -121,6 +123,23 @@ fn an_entry_that_a_full_disk_evicts_does_not_return_after_a_power_loss() {
         evictions += usize::from(is_evicted);
     }
     assert!((1..60).contains(&evictions), "the disk fills up at each step");
+}
+
+#[test]
+fn a_copy_reaches_the_end_of_its_entry_unless_it_lacks_records() {
+    for (len, end) in [(69, 4), (0, 4), (0, 3)] {
+        let (mut log, trash) = open_compacted(len);
+        delete_below(&mut log, &[end]);
+        let copy = restore_as_new(&trash, &last_entry(&trash), 0).expect("no fault");
+        assert_eq!(copy.end_offset().get(), end);
+        assert_eq!(count_batches(&trash).expect("the entry is unchanged"), 2 + len as usize / 69);
+    }
+    let disk = write_log(|_| ());
+    let (mut log, trash) = open_at(&disk, 0).expect("no fault");
+    delete_below(&mut log, &[4]);
+    let entry = last_entry(&trash);
+    disk.remove_file(&entry.path.join(file_name(Offset::new(2), ".log"))).expect("it exists");
+    assert_eq!(restore_as_new(&trash, &entry, 0).expect("no fault").end_offset().get(), 2);
 }
 
 /// Reads the last entry from offset 0 on, and returns the number of its batches.
