@@ -91,6 +91,10 @@ impl Log {
         now: Timestamp,
     ) -> Result<(), LogError> {
         let open: Vec<_> = self.producers.states().filter(|it| it.transaction_start.is_some()).collect();
+        // An append to a linked segment would first copy it.
+        if !open.is_empty() && self.active_segment().size > 0 {
+            self.roll(self.end_offset)?;
+        }
         for producer in &open {
             let Some(commit) = is_committed(producer) else { continue };
             let commit = commit || is_planted!(RestoreCommitsTransactions);

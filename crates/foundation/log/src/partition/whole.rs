@@ -103,8 +103,7 @@ impl Trash {
         path: &Path,
         new: &NewLog<'_>,
     ) -> Result<(Log, Offset), LogError> {
-        let is_part =
-            entry.reason.cause.advances_start() || entry.reason.cause == TrashCause::CompactionChanged;
+        let is_part = entry.is_part();
         let lacks_txn_index = self.lacks_txn_index(entry);
         let params = RecoveryParams {
             // Closed segments have their indexes. Those of truncated ones describe another log.

@@ -116,6 +116,11 @@ impl Entry {
         self.reason.cause.advances_start() && self.last_of_log.is_none()
     }
 
+    /// Whether its log continued after it.
+    pub(crate) fn is_part(&self) -> bool {
+        self.reason.cause.advances_start() || self.reason.cause == TrashCause::CompactionChanged
+    }
+
     /// Whether the transaction of `producer` that is open at `end` has committed, if the entry proves its outcome.
     pub(crate) fn recorded_outcome(&self, producer: ProducerId, end: Offset) -> Option<bool> {
         let is_listed = self.uncommitted.as_ref().filter(|_| end >= self.end)?.contains(&producer);

@@ -131,22 +131,25 @@ impl Trash {
             segments.range(..=new.start.min(entry.start)).next_back().map_or(Offset::ZERO, |(base, _)| *base);
         let mut segments = segments.split_off(&first);
         segments.retain(|base, _| shared.is_none_or(|(shared, _)| shared != *base));
-        segments.iter().try_for_each(|(base, dir)| link_segment(disk, dir, *base, to))?;
         let end =
             segments.last_key_value().map(|(base, dir)| LogEnd::of_segment(disk, dir, *base)).transpose()?;
-        // The log may still append to its first segment, so that is copied.
-        if let Some((base, live)) = shared
-            && end.is_none_or(|end| end <= base)
-        {
-            self.copy_batches(live, base..entry.end, new, to)?;
+        // A segment that the log may still append to, or whose end the restore changes, needs disk space of its own.
+        let copied = match shared {
+            Some((base, live)) if end.is_none_or(|end| end <= base) => Some((base, live.to_owned())),
+            _ if entry.is_part() && end != Some(entry.end) => segments.pop_last(),
+            _ => None,
+        };
+        segments.iter().try_for_each(|(base, dir)| link_segment(disk, dir, *base, to))?;
+        if let Some((base, dir)) = copied {
+            self.copy_batches(&dir, base..entry.end, new, to)?;
         }
         disk.sync_dir(to)
     }
 
-    /// Copies the batches with `offsets` from the segment in `live` that starts with them, unless that would evict entries.
+    /// Copies the batches with `offsets` from the segment in `dir` that starts with them, unless that would evict entries.
     fn copy_batches(
         &self,
-        live: &Path,
+        dir: &Path,
         offsets: Range<Offset>,
         new: &NewLog<'_>,
         to: &Path,
@@ -154,7 +157,7 @@ impl Trash {
         let disk = self.disk();
         let [segment, snapshot] =
             [LOG_SUFFIX, SNAPSHOT_SUFFIX].map(|suffix| file_name(offsets.start, suffix));
-        let file = disk.open(&live.join(&segment), OpenMode::Read)?;
+        let file = disk.open(&dir.join(&segment), OpenMode::Read)?;
         let mut len = file.len()?;
         let mut cursor = BatchCursor::new(file, 0, u32::try_from(len).map_err(io::Error::other)?);
         // After an invalid header, the recovery of the copy finds its end.
@@ -169,8 +172,8 @@ impl Trash {
             let message = format!("the copy needs {len} bytes of free space above log.trash.min.free.bytes");
             return Err(io::Error::new(io::ErrorKind::StorageFull, message));
         }
-        disk::copy_range(disk, &live.join(&segment), 0..len, &to.join(&segment))?;
-        let from = live.join(&snapshot);
+        disk::copy_range(disk, &dir.join(&segment), 0..len, &to.join(&segment))?;
+        let from = dir.join(&snapshot);
         if disk.exists(&from)? {
             disk::copy_range(disk, &from, 0..disk.file_len(&from)?, &to.join(&snapshot))?;
         }

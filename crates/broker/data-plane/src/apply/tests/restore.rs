@@ -468,3 +468,35 @@ fn a_topic_is_deleted_before_the_move_of_its_replica_is_counted() {
         assert_eq!(harness.data.applier.lock().await.dir_counts, [0, 0]);
     });
 }
+
+#[test]
+fn a_retry_finds_the_last_records_of_an_entry_in_a_log_that_awaits_its_removal() {
+    run(async {
+        let (disk, index) = (disk(), PartitionIndex::new(0));
+        let mut harness = Harness::open(&disk, true).await;
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)]).await;
+        {
+            let origin = harness.data.plane.partition((TOPIC, index)).expect("it exists");
+            let mut state = origin.write();
+            let (log, now) = (state.log.as_mut().expect("it has a log"), Timestamp::new(1));
+            log.append_as_follower(&batch(now, "x"), now).expect("no fault");
+            let disposal = Disposal::Trash(Reason::new(TrashCause::FollowedLeader, ""));
+            log.advance_start_offset(log.end_offset(), &disposal).expect("no fault");
+        }
+        let entry_id = harness.data.plane.trash.dirs[0].entries(|_| true).remove(0).id;
+        let restore = PartitionRestore { broker_id: 1, entry_id, end_offset: 1, ..Default::default() };
+        disk.exhaust_descriptors_after(Some(0));
+        harness.apply_records(new_topic_restore("u", false, restore)).await;
+        disk.exhaust_descriptors_after(None);
+        // Removals wait for creations.
+        let mut records = super::large(super::LARGE, "large");
+        records.push(RemoveTopicRecord { topic_id: TOPIC, deletion: None }.into());
+        harness.publish(records);
+        harness.step().await;
+        assert!(harness.data.applier.lock().await.has_removals());
+        tokio::time::sleep(Duration::from_secs(15)).await;
+        let restored = harness.data.plane.partitions().into_iter().find(|it| it.name.topic.as_str() == "u");
+        let end = restored.expect("it exists").peek().log.as_ref().map(|log| log.end_offset().get());
+        assert_eq!(end, Some(1));
+    });
+}

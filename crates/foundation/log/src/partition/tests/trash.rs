@@ -573,10 +573,11 @@ fn an_inherited_transaction_rejects_markers_until_it_is_resolved() {
 }
 
 #[test]
-fn a_new_log_needs_free_space_for_only_its_own_part_of_a_live_segment() {
-    let (mut log, trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
-    log.advance_start_offset(Offset::new(1), &because(TrashCause::RecordsDeleted)).expect("no fault");
-    for (free, expected) in [(68, Err(true)), (69, Ok(1))] {
+fn a_new_log_needs_free_space_for_only_its_own_part_of_its_last_segment() {
+    for (start, free, expected) in [(1, 68, Err(true)), (1, 69, Ok(1)), (2, 68, Err(true)), (2, 69, Ok(1))] {
+        let (mut log, trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
+        log.advance_start_offset(Offset::new(1), &because(TrashCause::RecordsDeleted)).expect("no fault");
+        log.advance_start_offset(Offset::new(start), &erase()).expect("no fault");
         let new = NewLog {
             partition: &partition("new"),
             topic_id: Uuid::from_u128(2_000),
