@@ -20,6 +20,7 @@ use wire::messages::delete_topics_request::DeleteTopicState;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::*;
 
+use crate::partition_change::is_recovering;
 use crate::requests::elect_leaders;
 use crate::settings::supported_features;
 use crate::testing::{TestCluster, cluster, directory};
@@ -251,9 +252,11 @@ fn interrupt(cluster: &mut TestCluster, step: TestStep, prefix: usize) {
     let view = cluster.view();
     for (topic, index, partition) in view.partitions().filter(|(_, _, partition)| partition.leader.is_none())
     {
+        // A replica that a reassignment was copying is incomplete, even if it stands in for a lost ISR.
+        let is_incomplete = |node: &NodeId| is_recovering(partition) && partition.adding.contains(node);
         let members = || partition.isr.iter().chain(partition.elr.iter());
         let is_active = |node: &NodeId| view.is_active(*node);
-        let can_lead = members().any(is_active);
+        let can_lead = members().any(|node| is_active(node) && !is_incomplete(node));
         // Only unconfirmed members wait, and only while too few logs can be compared.
         let unconfirmed = partition.unconfirmed();
         let available = unconfirmed.iter().copied().filter(is_active).count();

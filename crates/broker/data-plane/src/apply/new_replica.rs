@@ -59,7 +59,7 @@ pub(super) fn open_partition(
     };
     let high_watermark = opened.as_ref().map_or(Offset::ZERO, |(_, it)| *it);
     let log = opened.map(|(log, _)| log);
-    let awaits_retry = source.is_some() && log.as_ref().is_err_and(is_temporary);
+    let awaits_retry = source.is_some() && matches!(log, Err(LogError::Io { .. }));
     let unopened = match &log {
         Err(LogError::Corrupt { path: file, reason }) => {
             Some((path, format!("{}: {reason}", file.display())))
@@ -84,12 +84,8 @@ pub(super) fn open_partition(
     let mut state =
         PartitionState::new(plane.options.node, log, high_watermark, settings, remote, dir_and_failed);
     (state.faults.is_superseded, state.faults.unopened) = (is_superseded, unopened);
-    (state.faults.lacks_trash_entry, state.faults.awaits_restore_retry) = (lacks_entry, awaits_retry);
+    (state.faults.lacks_restored_records, state.faults.awaits_restore_retry) = (lacks_entry, awaits_retry);
     Partition::new(key, name, state)
-}
-
-fn is_temporary(error: &LogError) -> bool {
-    error.is_full() || error.is_exhausted()
 }
 
 /// Returns the replica's log with its high watermark. Another log at its path goes to the trash.
@@ -136,7 +132,12 @@ fn create_log(plane: &PlaneState, new_replica: &NewReplica) -> Result<(Log, Offs
     let source = source.as_ref().filter(|it| !(it.has_other_source && is_damaged(&it.entry)));
     let _names = plane.dirs.lock_names();
     if let Some(source) = source {
+        if source.awaits_live {
+            let error = std::io::Error::other("the log with its last records is not open yet");
+            return Err(LogError::Io { action: "restore", path: source.entry.path.clone(), source: error });
+        }
         let new = NewLog {
+            free_bytes: &|| plane.bytes_until_eviction(dir),
             partition: name,
             topic_id: key.0,
             config: settings.log.clone(),
@@ -145,7 +146,7 @@ fn create_log(plane: &PlaneState, new_replica: &NewReplica) -> Result<(Log, Offs
             leader_epoch: source.leader_epoch,
         };
         match trash.restore(&source.entry, source.live.as_deref(), &new) {
-            Err(error) if source.leader_epoch.is_none() && !is_temporary(&error) => {
+            Err(error) if source.leader_epoch.is_none() && !error.is_temporary() => {
                 tracing::warn!(partition = %name, %error, "cannot restore a follower's log; copying it from the leader");
             }
             restored => return restored,

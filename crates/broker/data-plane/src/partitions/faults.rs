@@ -43,10 +43,10 @@ pub struct FaultState {
     pub is_tiering_unset: bool,
     /// Whether it is the only replica, and the log that it last served is missing.
     pub is_superseded: bool,
-    /// Whether a restored log was created empty, because its trash entry no longer existed. Following a leader
+    /// Whether a restored log lacks records, because the broker had no trash entry or a damaged one. Following a leader
     /// clears it.
-    pub lacks_trash_entry: bool,
-    /// Whether its trash entry could not be restored for lack of disk space or file descriptors.
+    pub lacks_restored_records: bool,
+    /// Whether its trash entry cannot be restored yet, as for lack of disk space.
     pub awaits_restore_retry: bool,
     /// Some offsets from which records were fetched, each with the time of its first fetch or its last repetition.
     fetches: [Option<(Offset, Millis)>; FETCHES_MAX],

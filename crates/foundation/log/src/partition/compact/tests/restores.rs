@@ -163,6 +163,7 @@ impl Scenario {
         let Some(mut entry) = self.choose_entry() else { return };
         self.log.update_outcomes(&mut entry);
         let new = NewLog {
+            free_bytes: &|| u64::MAX,
             partition: &partition(topic),
             topic_id: Uuid::from_u128(2_000),
             config: options(),
@@ -172,9 +173,13 @@ impl Scenario {
         };
         let (mut copy, _) = self.trash.restore(&entry, Some(Path::new(DIR)), &new).expect("no fault");
         let end = copy.end_offset();
+        assert!(end >= entry.end, "a copy that ends at {end} is reported as incomplete: {entry:?}");
         let last = copy.batch_at(end.plus(-1)).expect("no fault").expect("a fetch can reach the end");
         // Only a batch that starts before the log, and so has one record in it, cannot be extended.
         assert!(last.count > 0 || read_committed(&mut copy).len() <= 1, "it ends with an empty batch");
+        if let Some((_, markers)) = copy.leader_epochs().find(|(epoch, _)| Some(*epoch) == new.leader_epoch) {
+            assert!(copy.base_offsets().any(|it| it == markers), "markers are appended to a linked segment");
+        }
         check(&mut copy, &self.committed, entry.end);
     }
 
