@@ -268,15 +268,18 @@ fn a_new_topic_gets_its_records_if_their_topic_has_left_the_source_meanwhile() {
 
 #[test]
 fn a_new_topic_whose_entry_is_shortened_after_its_verification_is_reported() {
-    for replicas in [vec![2], vec![2, 3]] {
+    for (replicas, base) in [(vec![2], 1), (vec![2, 3], 1), (vec![2, 3], 0)] {
         run(async {
             let cluster = start(&replicas).await;
             assert_eq!(delete_records(&cluster.client(2).await, "t", 2, 5_000).await, "low 2");
             let (plan, source) = plan_new_topic(&cluster).await;
-            let segment = segment_in_trash(&cluster, source, 1).await;
-            cluster.disk(source).flip(&segment, POSITIONS[3], 1).expect("it exists");
+            let segment = segment_in_trash(&cluster, source, base).await;
+            match base {
+                0 => cluster.disk(source).remove_file(&segment).expect("it exists"),
+                _ => cluster.disk(source).flip(&segment, POSITIONS[3], 1).expect("it exists"),
+            }
             commit(&cluster, plan).await;
-            check_served(&cluster, "u", 1).await;
+            check_served(&cluster, "u", base).await;
             assert!(is_reported(&cluster, source).await);
             cluster.stop_all().await;
         });

@@ -81,6 +81,11 @@ impl RestoreSource {
             entry,
         })
     }
+
+    /// Whether `log` is a copy that has lost its first segment. Only these entries have even the empty segments.
+    pub(super) fn lacks_start(&self, log: &Log) -> bool {
+        self.entry.reason.cause.advances_start() && log.start_offset() > self.start
+    }
 }
 
 /// Returns the directory of the log from which `entry` was removed, which may be among the partition's `entries` itself.

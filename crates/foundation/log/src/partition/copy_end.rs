@@ -1,5 +1,7 @@
 //! Gives the copy of a trash entry a valid end: a complete batch, and the markers of its transactions.
 
+use std::io;
+
 use model::{LeaderEpoch, Offset, Timestamp, is_planted};
 use records::batch::{BatchHeader, BatchRef, HEADER_BYTES, patch, write_empty_batch};
 
@@ -9,16 +11,20 @@ use crate::producers::ActiveProducer;
 
 impl Log {
     /// Truncates the copy of an entry after the batch that has the record before `end`.
-    pub(super) fn truncate_copy_after(&mut self, end: Offset, now: Timestamp) -> Result<(), LogError> {
+    pub(super) fn truncate_copy_after(&mut self, end: Offset) -> Result<(), LogError> {
         // The header of a compressed message of format 0 or 1 has only its last offset.
         let last = self.batch_at(end.plus(-1))?.filter(|it| it.base_offset < end || it.is_legacy_wrapper());
-        self.truncate_to(last.map_or(end, |it| it.next_offset()))?;
-        self.close_last_gap(now)
+        self.truncate_to(last.map_or(end, |it| it.next_offset()))
     }
 
     /// Closes a gap that compaction has left before the log end, which no fetch could otherwise reach. The last batch with
     /// records takes its offsets if it can, because kafka-go reads a log that ends with an empty batch endlessly.
-    fn close_last_gap(&mut self, now: Timestamp) -> Result<(), LogError> {
+    /// `reserve` gets the size of the segment that changes, which is copied if it is linked.
+    pub(super) fn close_last_gap<T>(
+        &mut self,
+        now: Timestamp,
+        reserve: impl FnOnce(u64) -> io::Result<T>,
+    ) -> Result<(), LogError> {
         let last = self.end_offset.plus(-1);
         if last < self.start_offset {
             return Ok(());
@@ -32,6 +38,8 @@ impl Log {
             None if header.is_some() => return Ok(()),
             None => (last, empty_batch(last, self.epoch_at(last).unwrap_or_default())),
         };
+        let bytes = self.segments[self.segment_index(from)].size.into();
+        let _reserved = reserve(bytes).map_err(LogError::io("restore", &self.dir))?;
         self.truncate_to(from)?;
         self.append_as_follower(&batch, now).map_err(|error| self.copy_error(error))?;
         self.flush()
@@ -91,10 +99,6 @@ impl Log {
         now: Timestamp,
     ) -> Result<(), LogError> {
         let open: Vec<_> = self.producers.states().filter(|it| it.transaction_start.is_some()).collect();
-        // An append to a linked segment would first copy it.
-        if !open.is_empty() && self.active_segment().size > 0 {
-            self.roll(self.end_offset)?;
-        }
         for producer in &open {
             let Some(commit) = is_committed(producer) else { continue };
             let commit = commit || is_planted!(RestoreCommitsTransactions);

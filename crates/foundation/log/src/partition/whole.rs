@@ -126,7 +126,8 @@ impl Trash {
             if self.is_compacted_from(log.end_offset, (entry, live))? {
                 log.roll(entry.end)?;
             }
-            log.truncate_copy_after(entry.end, self.context.now())?;
+            log.truncate_copy_after(entry.end)?;
+            log.close_last_gap(self.context.now(), |bytes| self.reserve(bytes, new))?;
         }
         if is_part || lacks_txn_index {
             log.restore_transactions()?;
@@ -134,6 +135,10 @@ impl Trash {
         // The coordinators know the outcomes for a deleted topic.
         if let Some(epoch) = new.leader_epoch.filter(|_| !new.continues_topic) {
             let end = log.end_offset();
+            // An append to a linked segment would first copy it.
+            if log.active_segment().size > 0 {
+                log.roll(end)?;
+            }
             let open =
                 log.producers.states().filter(|it| it.transaction_start.is_some()).map(|it| it.id).collect();
             let markers = self

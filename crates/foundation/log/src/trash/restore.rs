@@ -14,7 +14,7 @@ use model::{LeaderEpoch, Offset, TopicId, TopicPartition};
 
 use super::remove::{self, Clearance};
 use super::segments::link_segment;
-use super::{Entry, LogTrash, Trash, temporary};
+use super::{Entry, LogTrash, MutexGuard, Trash, temporary};
 use crate::dirs::log_dir::{self, TRASH_ENTRY_FILE};
 use crate::error::LogError;
 use crate::log_end::LogEnd;
@@ -146,6 +146,17 @@ impl Trash {
         disk.sync_dir(to)
     }
 
+    /// Fails if writing `bytes` would evict entries. No other restore counts on that space until the guard is dropped.
+    pub(crate) fn reserve(&self, bytes: u64, new: &NewLog<'_>) -> io::Result<MutexGuard<'_, ()>> {
+        let guard = self.copying.lock().unwrap_or_else(PoisonError::into_inner);
+        if bytes > (new.free_bytes)() {
+            let message =
+                format!("the copy needs {bytes} bytes of free space above log.trash.min.free.bytes");
+            return Err(io::Error::new(io::ErrorKind::StorageFull, message));
+        }
+        Ok(guard)
+    }
+
     /// Copies the batches with `offsets` from the segment in `dir` that starts with them, unless that would evict entries.
     fn copy_batches(
         &self,
@@ -167,11 +178,7 @@ impl Trash {
                 break;
             }
         }
-        let _copying = self.copying.lock().unwrap_or_else(PoisonError::into_inner);
-        if len > (new.free_bytes)() {
-            let message = format!("the copy needs {len} bytes of free space above log.trash.min.free.bytes");
-            return Err(io::Error::new(io::ErrorKind::StorageFull, message));
-        }
+        let _reserved = self.reserve(len, new)?;
         disk::copy_range(disk, &dir.join(&segment), 0..len, &to.join(&segment))?;
         let from = dir.join(&snapshot);
         if disk.exists(&from)? {

@@ -489,9 +489,8 @@ fn a_retry_finds_the_last_records_of_an_entry_in_a_log_that_awaits_its_removal()
         harness.apply_records(new_topic_restore("u", false, restore)).await;
         disk.exhaust_descriptors_after(None);
         // Removals wait for creations.
-        let mut records = super::large(super::LARGE, "large");
-        records.push(RemoveTopicRecord { topic_id: TOPIC, deletion: None }.into());
-        harness.publish(records);
+        let (other, deletion) = (Uuid::from_u128(99), RemoveTopicRecord { topic_id: TOPIC, deletion: None });
+        harness.publish(vec![topic(other, "v"), partition(other, 0, &[1], 1), deletion.into()]);
         harness.step().await;
         assert!(harness.data.applier.lock().await.has_removals());
         tokio::time::sleep(Duration::from_secs(15)).await;

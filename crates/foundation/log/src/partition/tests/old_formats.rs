@@ -256,7 +256,8 @@ fn segment_with_offsets_beyond_the_index_range_is_recovered_read_and_replicated(
 fn the_copy_of_a_trash_entry_keeps_a_compressed_message_that_crosses_its_end() {
     for end in (1..55).map(Offset::new) {
         let (_, mut log) = open(&fixture(MIXED, 0..55), false);
-        log.truncate_copy_after(end, Timestamp::new(0)).expect("no fault");
+        log.truncate_copy_after(end).expect("no fault");
+        log.close_last_gap(Timestamp::new(0), |_| Ok(())).expect("no fault");
         assert!((end..end.plus(5)).contains(&log.end_offset()), "{end}: {}", log.end_offset());
     }
 }

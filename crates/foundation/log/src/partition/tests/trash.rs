@@ -3,6 +3,7 @@
 mod compaction;
 mod foreign;
 mod gaps;
+mod space;
 mod transactions;
 mod verification;
 
@@ -570,24 +571,4 @@ fn an_inherited_transaction_rejects_markers_until_it_is_resolved() {
     assert!(log.append_marker(&end, LeaderEpoch::new(1), Timestamp::new(0)).is_err());
     log.continue_inherited(producer);
     log.append_marker(&end, LeaderEpoch::new(1), Timestamp::new(0)).expect("it is resolved");
-}
-
-#[test]
-fn a_new_log_needs_free_space_for_only_its_own_part_of_its_last_segment() {
-    for (start, free, expected) in [(1, 68, Err(true)), (1, 69, Ok(1)), (2, 68, Err(true)), (2, 69, Ok(1))] {
-        let (mut log, trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
-        log.advance_start_offset(Offset::new(1), &because(TrashCause::RecordsDeleted)).expect("no fault");
-        log.advance_start_offset(Offset::new(start), &erase()).expect("no fault");
-        let new = NewLog {
-            partition: &partition("new"),
-            topic_id: Uuid::from_u128(2_000),
-            config: options(150),
-            continues_topic: false,
-            start: Offset::ZERO,
-            leader_epoch: None,
-            free_bytes: &|| free,
-        };
-        let restored = trash.restore(&last_entry(&trash), Some(Path::new(DIR)), &new);
-        assert_eq!(restored.map(|it| it.0.end_offset().get()).map_err(|it| it.is_full()), expected);
-    }
 }

@@ -177,9 +177,7 @@ impl Scenario {
         let last = copy.batch_at(end.plus(-1)).expect("no fault").expect("a fetch can reach the end");
         // Only a batch that starts before the log, and so has one record in it, cannot be extended.
         assert!(last.count > 0 || read_committed(&mut copy).len() <= 1, "it ends with an empty batch");
-        if let Some((_, markers)) = copy.leader_epochs().find(|(epoch, _)| Some(*epoch) == new.leader_epoch) {
-            assert!(copy.base_offsets().any(|it| it == markers), "markers are appended to a linked segment");
-        }
+        assert!(copy.active_segment().base_offset >= entry.end, "the copy appends to a linked segment");
         check(&mut copy, &self.committed, entry.end);
     }
 

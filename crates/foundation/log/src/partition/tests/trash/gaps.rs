@@ -19,7 +19,7 @@ use crate::testing::erase;
 use crate::trash::{EntryReader, LogTrash, Trash};
 
 /// Opens a log whose segment 2 was compacted to `len` bytes.
-fn open_compacted(len: u64) -> (Log, Arc<Trash>) {
+pub(super) fn open_compacted(len: u64) -> (Log, Arc<Trash>) {
     let disk = write_log(|disk| {
         disk.open(&path(2, ".log"), OpenMode::ReadWrite).and_then(|it| it.truncate(len)).expect("no fault");
     });
@@ -30,7 +30,7 @@ fn open_compacted(len: u64) -> (Log, Arc<Trash>) {
     (Log::open_with(Arc::new(disk), DIR.into(), options(150), params, own).expect("no fault").0, trash)
 }
 
-fn delete_below(log: &mut Log, starts: &[i64]) {
+pub(super) fn delete_below(log: &mut Log, starts: &[i64]) {
     for start in starts {
         log.advance_start_offset(Offset::new(*start), &because(TrashCause::RecordsDeleted))
             .expect("no fault");
