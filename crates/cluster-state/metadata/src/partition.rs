@@ -139,6 +139,11 @@ impl PartitionRegistration {
         self.isr.len() / 2 + 1
     }
 
+    /// Returns the last restore, if the partition has had no leader since.
+    pub fn leaderless_restore(&self) -> Option<&PartitionRestore> {
+        self.restore().filter(|it| self.leader.is_none() && it.leader_epoch == self.leader_epoch.get())
+    }
+
     /// Returns the balancer's last move, which may have ended.
     pub fn balancer_move(&self) -> Option<&BalancerMove> {
         self.rare.as_ref()?.balancer_move.as_ref()

@@ -44,7 +44,7 @@ impl TrashImage {
                 .filter(|node| !it.adding.contains(node))
                 .map(|it| it.get())
                 .collect(),
-            complete: it.isr.iter().chain(&*it.elr).map(|node| node.get()).collect(),
+            complete: complete_replicas(topic, it),
             leader_epoch: it.leader_epoch.get(),
             // A restore marks its first epoch as unclean, even with a complete copy.
             unclean_epoch: Some(possibly_unclean_epoch(it, has_elr).get())
@@ -94,6 +94,15 @@ impl TrashImage {
         self.topics.values().for_each(|topic| emit(DeletedTopic::clone(topic).into()));
         self.purges.values().for_each(|purge| emit(purge.clone().into()));
     }
+}
+
+/// Returns the replicas with all committed records. The records of a copy that has had no leader may be in no replica yet.
+fn complete_replicas(topic: &Topic, partition: &PartitionRegistration) -> Vec<i32> {
+    let is_copy = topic.origin.as_ref().is_some_and(|it| !it.is_deleted_topic);
+    if is_copy && partition.leaderless_restore().is_some() {
+        return Vec::new();
+    }
+    partition.isr.iter().chain(&*partition.elr).map(|node| node.get()).collect()
 }
 
 /// Returns the last epoch whose leader may lack committed records. Without ELR, the last ISR member is elected cleanly

@@ -208,7 +208,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         let replica_leaves = self.before.replicas.iter().any(|node| !self.replicas.contains(node));
         if leader_changes {
             elected.leader.map_or(NO_LEADER, NodeId::get)
-        } else if replica_leaves && leaderless_restore(self.before).is_none() {
+        } else if replica_leaves && self.before.leaderless_restore().is_none() {
             self.before.leader.map_or(NO_LEADER, NodeId::get)
         } else {
             NO_LEADER_CHANGE
@@ -277,14 +277,7 @@ pub(crate) fn is_recovering(partition: &PartitionRegistration) -> bool {
 
 /// Returns the partition's restore, if its first leader is still to be elected by the logs. Release 0.4 stores no end offset.
 pub(crate) fn pending_restore(partition: &PartitionRegistration) -> Option<&PartitionRestore> {
-    leaderless_restore(partition).filter(|it| it.end_offset != 0 && is_recovering(partition))
-}
-
-/// Returns the partition's restore, if it has had no leader since.
-pub(crate) fn leaderless_restore(partition: &PartitionRegistration) -> Option<&PartitionRestore> {
-    partition
-        .restore()
-        .filter(|it| partition.leader.is_none() && it.leader_epoch == partition.leader_epoch.get())
+    partition.leaderless_restore().filter(|it| it.end_offset != 0 && is_recovering(partition))
 }
 
 /// Returns the change that leaves only the `holders` of restored records eligible, and elects the first one.

@@ -286,6 +286,22 @@ fn a_new_topic_whose_entry_is_shortened_after_its_verification_is_reported() {
     }
 }
 
+#[test]
+fn a_new_topic_that_is_deleted_before_it_got_its_records_returns_with_a_warning() {
+    run(async {
+        let mut cluster = start(&[2, 3]).await;
+        let client = cluster.client(1).await;
+        let (plan, source) = trim_and_plan(&cluster).await;
+        cluster.stop(source).await;
+        commit(&cluster, plan).await;
+        delete(&client, "u").await;
+        let query = TrashQuery { topic: "u".to_owned(), ..TrashQuery::default() };
+        let plan = client.invoke(RestoreTopic { query }).await.expect("the topic is restored");
+        assert!(plan.warnings.iter().any(|it| it.contains("may lack records")), "{plan:?}");
+        cluster.stop_all().await;
+    });
+}
+
 /// Whether `broker` reports that `u` lacks restored records.
 async fn is_reported(cluster: &Cluster, broker: i32) -> bool {
     tokio::time::sleep(Duration::from_secs(1)).await;

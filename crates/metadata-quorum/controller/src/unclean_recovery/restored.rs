@@ -19,7 +19,7 @@ use model::NodeId;
 use record_schemas::metadata::{DeletedPartition, MetadataRecord, PartitionChangeRecord, PartitionRestore};
 
 use super::{Trigger, UncleanElection};
-use crate::partition_change::{leaderless_restore, pending_restore, restored_change};
+use crate::partition_change::{pending_restore, restored_change};
 use crate::replica_logs::{LogQuery, LogQueryError, most_advanced};
 
 /// The next step for a restored partition.
@@ -114,7 +114,7 @@ impl UncleanElection<'_> {
     /// that copy is still in their trash, so the ISR and the ELR cannot track them.
     pub(super) fn awaited_by_restore(&self) -> Vec<NodeId> {
         let partition = self.partition;
-        let restore = leaderless_restore(partition);
+        let restore = partition.leaderless_restore();
         let awaited = restore.into_iter().flat_map(|it| &it.awaited).map(|node| NodeId::new(*node));
         awaited
             .filter(|node| partition.replicas.contains(node) && self.view.image.broker(*node).is_some())
