@@ -95,7 +95,7 @@ pub fn plan(view: BrokerView<'_>, key: PartitionKey) -> Option<RolePlan<'_>> {
 
 fn unconfirmed_end(view: BrokerView<'_>, key: PartitionKey) -> Option<Offset> {
     let partition = view.partition(key).filter(|it| it.leader == Some(view.node))?;
-    let restore = partition.restore().filter(|it| !it.entry_id.is_empty())?;
+    let restore = partition.restore().filter(|it| it.broker_id >= 0)?;
     let is_copy = !view.image.topic_by_id(key.0)?.origin.as_ref()?.is_deleted_topic;
     // A restore starts in an unclean epoch, which may have no leader.
     let is_first_leader = partition.leader_epoch <= partition.unclean_epoch().next();
@@ -193,5 +193,18 @@ mod tests {
             [4, 5].map(|it| keeps_leader_options(view(&image), KEY, LeaderEpoch::new(it))),
             [true, false]
         );
+    }
+
+    #[test]
+    fn the_first_leader_of_a_local_or_remote_copy_checks_its_end() {
+        for (is_deleted_topic, entry_id, leader_epoch, expected) in
+            [(false, "e", 5, true), (false, "", 6, true), (false, "e", 7, false), (true, "e", 5, false)]
+        {
+            let restore =
+                Some(PartitionRestore { entry_id: entry_id.to_owned(), end_offset: 20, ..restore_on(2) });
+            let record = PartitionRecord { restore, leader_epoch, unclean_epoch: 5, ..partition(&[1, 2]) };
+            let image = image_of(&[restored_topic(is_deleted_topic), record.into()]);
+            assert_eq!(unconfirmed_end(view(&image), KEY), expected.then(|| Offset::new(20)));
+        }
     }
 }
