@@ -30,12 +30,13 @@ impl DataPlane {
             let selects = |it: &Entry| {
                 query.selects_topic(it.partition.topic.as_str(), it.topic_id.unwrap_or_default())
             };
-            let unverified = trash_verification::run(&plane, &query);
+            let verifications = trash_verification::run(&plane, &query);
             let mut entries = list(&plane, selects);
             entries.retain(|entry| query.selects(entry));
             for entry in &mut entries {
-                entry.unverified_bytes =
-                    unverified.get(&entry.id).map_or(0, |it| i64::try_from(*it).unwrap_or(i64::MAX));
+                let Some(verification) = verifications.get(&entry.id) else { continue };
+                entry.unverified_bytes = i64::try_from(verification.remaining_bytes()).unwrap_or(i64::MAX);
+                entry.verified_bytes = i64::try_from(verification.verified_bytes()).unwrap_or(i64::MAX);
             }
             entries.extend(remote);
             entries

@@ -19,8 +19,8 @@ const WORK_TIME: Duration = Duration::from_secs(5);
 /// The time after a request in which the next one can continue its work.
 const RESUME_TIME: Duration = Duration::from_secs(60);
 
-/// Verifies the entries that `query` names. Returns the remaining bytes of each. Blocks on the file system.
-pub(crate) fn run(plane: &PlaneState, query: &TrashQuery) -> BTreeMap<String, u64> {
+/// Verifies the entries that `query` names. Returns the state of each, by its ID. Blocks on the file system.
+pub(crate) fn run(plane: &PlaneState, query: &TrashQuery) -> BTreeMap<String, Verification> {
     if query.verified_ids.is_empty() || is_planted!(RestoreSkipsVerification) {
         return BTreeMap::new();
     }
@@ -45,14 +45,13 @@ pub(crate) fn run(plane: &PlaneState, query: &TrashQuery) -> BTreeMap<String, u6
             verifications.push((key, verification));
         }
     }
-    let remaining =
-        verifications.iter().map(|(key, it)| (key.entry_id.clone(), it.remaining_bytes())).collect();
+    let states = verifications.iter().map(|(key, it)| (key.entry_id.clone(), it.clone())).collect();
     // Completed work is saved too, because another broker may need more requests.
     if is_long {
         let expires_at = clock.now().after(RESUME_TIME);
         saved().extend(verifications.into_iter().map(|(key, it)| (key, (expires_at, it))));
     }
-    remaining
+    states
 }
 
 fn start(plane: &PlaneState, mut entry: log::trash::Entry, tail_bytes: i64) -> Verification {

@@ -4,6 +4,7 @@
 
 mod damage;
 mod records;
+mod space;
 #[cfg(test)]
 mod tests;
 mod tiered;
@@ -17,6 +18,7 @@ use model::{ErrorCode, TopicId, TrashCause};
 use private_rpc::diagnosis::{RestoredPartition, TrashEntry};
 
 pub use records::{plan_copy, plan_records};
+pub use space::replicated_bytes;
 pub use topic::plan_topic;
 pub use verification::{check_verified, is_covered, verification_query};
 

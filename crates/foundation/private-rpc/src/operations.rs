@@ -133,7 +133,8 @@ operations! {
         /// which also needs Create and Write. Responds once the records are committed.
         118 CopyTrash { query: TrashQuery, partition: i32, start: i64 } -> TrashCopyReport, needs Restore(&query.topic);
         /// Checks that this broker can store `bytes` of such a copy without evicting trash entries.
-        119 CheckCopySpace { query: TrashQuery, bytes: i64 } -> Done, needs Restore(&query.topic);
+        119 CheckCopySpace { query: TrashQuery, bytes: i64 } -> Done,
+            needs if query.topic.is_empty() { Cluster(ClusterAction) } else { Restore(&query.topic) };
     }
 
     /// The connection on which the request arrives, before it reads the next one.

@@ -12,11 +12,13 @@ use config::ClientSecurity;
 use disk::{Disk, read_file, write_atomically};
 use model::ErrorCode;
 use private_rpc::diagnosis::{RestorePlan, TrashQuery};
+use private_rpc::operations::RestoreRecords;
 use tokio::time::sleep;
 use wire::list_offsets::EARLIEST;
 use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use wire::messages::{DeleteRecordsRequest, topic};
 
+use crate::restored_leaders::plan_new_topic;
 use crate::restored_offsets::{delete, restore};
 use crate::support::records::{
     batch, create, create_on, delete_records, fetch, leader, offset_at, produce, produce_request,
@@ -297,6 +299,50 @@ fn a_copy_takes_no_broker_below_the_eviction_threshold() {
         assert!(error.to_string().contains("would erase trash entries"), "{error}");
         cluster.disk(source).set_capacity(None);
         copy(&mut admin(&cluster), &plan, false).await.expect("the entry exists, and the topic is empty");
+    });
+}
+
+#[test]
+fn a_new_topic_is_rejected_if_its_follower_would_evict_entries() {
+    run(async {
+        let config = "log.trash.min.free.bytes=10000000\nlog.dir.reserve.bytes=100000\n";
+        let cluster = Cluster::start_configured(1, 3, config).await;
+        let client = cluster.client(2).await;
+        create_on(&client, "t", &[2, 3], &[("retention.ms", "-1")]).await;
+        sleep(SETTLE).await;
+        for offset in 0..3 {
+            assert_eq!(
+                produce(&client, "t", -1, batch(&["a".repeat(300_000).as_str()], None)).await,
+                Ok(offset)
+            );
+        }
+        // Both entries have their record in the log's segment.
+        assert_eq!(delete_records(&client, "t", 1, 5_000).await, "low 1");
+        assert_eq!(delete_records(&client, "t", 2, 5_000).await, "low 2");
+        sleep(SETTLE).await;
+        let follower = if plan_new_topic(&cluster).await.1 == 2 { 3 } else { 2 };
+        // The check has a margin of 1 MiB. The result is the number of warnings.
+        for (free, allows_missing, expected) in [
+            (11_800_000, false, Ok(0)),
+            (11_500_000, false, Err(ErrorCode::PolicyViolation)),
+            (11_500_000, true, Ok(1)),
+        ] {
+            let disk = cluster.disk(follower);
+            disk.set_capacity(Some(disk.used_bytes() + free));
+            sleep(SETTLE).await;
+            for node in [1, follower] {
+                let (topic, target) = ("t".to_owned(), "u".to_owned());
+                let query =
+                    TrashQuery { topic, target, is_dry_run: true, allows_missing, ..TrashQuery::default() };
+                let plan = cluster.client(node).await.invoke(RestoreRecords { query }).await;
+                assert_eq!(
+                    plan.map(|it| it.warnings.len()).map_err(|it| it.code()),
+                    expected,
+                    "{free} bytes"
+                );
+            }
+        }
+        cluster.stop_all().await;
     });
 }
 

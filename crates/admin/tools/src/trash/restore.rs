@@ -47,7 +47,7 @@ pub struct RecordsArguments {
     /// Restore the records into this new topic. If they cannot return in place, the default is TOPIC-restored.
     #[arg(long = "as", value_name = "NEW", value_parser = parse_name)]
     new_name: Option<String>,
-    /// Accept a damaged copy or, without a Kastle controller, omit missing partitions and transactions in doubt.
+    /// Accept a damaged copy or a shortage of disk space or, without a Kastle controller, omit missing partitions and transactions in doubt.
     #[arg(long)]
     allow_missing: bool,
     #[command(flatten)]

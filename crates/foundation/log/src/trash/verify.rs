@@ -30,10 +30,18 @@ pub struct Verification {
     tail_bytes: u64,
     /// The segments to read, once they are listed.
     segments: Option<VecDeque<UnreadSegment>>,
-    /// The highest leader epoch that was read.
-    epoch: LeaderEpoch,
+    progress: ReadProgress,
     /// Whether it has started again after a failure.
     is_repeated: bool,
+}
+
+/// A summary of the batches that were read.
+#[derive(Clone, Default)]
+struct ReadProgress {
+    /// Their highest leader epoch.
+    epoch: LeaderEpoch,
+    /// The size of those with records of the entry.
+    bytes: u64,
 }
 
 /// The rest of a segment.
@@ -52,7 +60,14 @@ impl Verification {
     /// Prepares to read the last segments of `entry`, at least `tail_bytes`. `live` is the directory of the log from which
     /// it was removed, if that still exists.
     pub fn new(entry: Entry, live: Option<PathBuf>, tail_bytes: u64) -> Self {
-        Self { entry, live, tail_bytes, segments: None, epoch: LeaderEpoch::new(0), is_repeated: false }
+        Self {
+            entry,
+            live,
+            tail_bytes,
+            segments: None,
+            progress: ReadProgress::default(),
+            is_repeated: false,
+        }
     }
 
     /// Returns an estimate of the bytes to read, which is 0 only at the end.
@@ -61,6 +76,11 @@ impl Verification {
             Some(segments) => segments.iter().map(|it| u64::from(it.len - it.position)).sum(),
             None => self.entry.bytes.min(self.tail_bytes).max(1),
         }
+    }
+
+    /// Returns the size of the entry's batches that were read.
+    pub fn verified_bytes(&self) -> u64 {
+        self.progress.bytes
     }
 
     fn list_segments(&self, trash: &Trash) -> io::Result<VecDeque<UnreadSegment>> {
@@ -96,7 +116,7 @@ impl Verification {
             return Ok(());
         };
         let Some(segment) = segments.front_mut() else { return Ok(()) };
-        if segment.read(trash.disk(), &self.entry, &mut self.epoch)? {
+        if segment.read(trash.disk(), &self.entry, &mut self.progress)? {
             segments.pop_front();
         }
         Ok(())
@@ -105,7 +125,7 @@ impl Verification {
 
 impl UnreadSegment {
     /// Verifies the next batches of `entry`. Returns whether the segment has no more.
-    fn read(&mut self, disk: &dyn Disk, entry: &Entry, epoch: &mut LeaderEpoch) -> io::Result<bool> {
+    fn read(&mut self, disk: &dyn Disk, entry: &Entry, progress: &mut ReadProgress) -> io::Result<bool> {
         let file = disk.open(&self.path, OpenMode::Read)?;
         let mut cursor = BatchCursor::new(file.clone(), self.position, self.len);
         let (mut bytes, step_end) = (Vec::new(), self.position.saturating_add(STEP_BYTES));
@@ -121,7 +141,7 @@ impl UnreadSegment {
                 Err(_) if batch.end() == self.len || header.next_offset() >= entry.end => None,
                 Err(error) => return Err(scan_error(error)),
             };
-            if !self.is_in_order(header, following) || !has_valid_epoch(header, *epoch, entry) {
+            if !self.is_in_order(header, following) || !has_valid_epoch(header, progress.epoch, entry) {
                 let message = format!("the batch after offset {} has an invalid offset or epoch", self.next);
                 return Err(io::Error::other(message));
             }
@@ -129,7 +149,10 @@ impl UnreadSegment {
             file.read_at(&mut bytes, batch.position.into())?;
             BatchRef::parse(&bytes).and_then(|it| it.check_crc()).map_err(io::Error::other)?;
             (self.position, self.next) = (batch.end(), header.next_offset());
-            *epoch = header.leader_epoch.max(*epoch);
+            progress.epoch = header.leader_epoch.max(progress.epoch);
+            if self.next > entry.start {
+                progress.bytes += header.size_bytes as u64;
+            }
         }
         Ok(self.position == self.len || self.next >= entry.end)
     }
@@ -165,7 +188,7 @@ impl Trash {
             Err(error) if disk::is_temporary(&error) => return Err(error),
             // The log may have removed or compacted its first segment since the last step.
             Err(_) if verification.live.is_some() && !verification.is_repeated => {
-                (verification.segments, verification.epoch) = (None, LeaderEpoch::new(0));
+                (verification.segments, verification.progress) = (None, ReadProgress::default());
                 verification.is_repeated = true;
                 return Ok(());
             }

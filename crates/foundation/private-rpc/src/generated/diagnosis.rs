@@ -1906,6 +1906,8 @@ pub struct TrashEntry {
     pub gaps: Vec<OffsetGap>,
     /// In every version, tag 13.
     pub unverified_bytes: i64,
+    /// In every version, tag 14.
+    pub verified_bytes: i64,
 }
 
 impl Wire for TrashEntry {
@@ -1945,6 +1947,9 @@ impl Wire for TrashEntry {
         if self.unverified_bytes != 0 {
             tags.put(13, &self.unverified_bytes, form)?;
         }
+        if self.verified_bytes != 0 {
+            tags.put(14, &self.verified_bytes, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -1974,6 +1979,7 @@ impl Wire for TrashEntry {
             lacks_records: false,
             gaps: Vec::new(),
             unverified_bytes: 0,
+            verified_bytes: 0,
         };
         reader.tags(form, |tag, reader| {
             match tag {
@@ -1981,6 +1987,7 @@ impl Wire for TrashEntry {
                 11 => record.lacks_records = Wire::get(form, reader)?,
                 12 => record.gaps = Wire::get(form, reader)?,
                 13 => record.unverified_bytes = Wire::get(form, reader)?,
+                14 => record.verified_bytes = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)

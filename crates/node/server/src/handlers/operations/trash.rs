@@ -37,6 +37,10 @@ const PURGE_WAIT: Duration = Duration::from_secs(10);
 const PURGE_POLL: Duration = Duration::from_millis(200);
 /// The verifications of one request. With more listings, it could exceed the client's timeout.
 const VERIFICATIONS_MAX: usize = 2;
+/// The time for a broker to measure its free space.
+const SPACE_TIMEOUT: Duration = Duration::from_secs(5);
+const ALLOW_EVICTION: &str =
+    "If you allow it (--allow-missing), the broker erases its oldest entries, of any topic.";
 const TRASH_CHANGED: &str = "The topic's trash entries changed during their verification. Repeat this.";
 const REMOTE_UNREADABLE: &str = "The remote storage cannot be read. If the deleted topic was tiered, repeat this later under another name (--as) for its older records.";
 const COPY_MEANWHILE: &str =
@@ -87,11 +91,7 @@ impl BrokerHandler for PlanTrashCopy {
 
 impl BrokerHandler for CheckCopySpace {
     async fn handle(self, call: BrokerCall<'_>) -> OperationResult<Done> {
-        let checked = call.broker.data.check_copy_space(self.bytes.unsigned_abs()).await;
-        checked.map(|()| Done {}).map_err(|error| {
-            let message = format!("Broker {} cannot store the copy: {error}.", call.context.node);
-            OperationError::Failed(ErrorCode::PolicyViolation, message)
-        })
+        Cluster::of(call).check_local_space(self.bytes).await
     }
 }
 
@@ -260,9 +260,39 @@ impl<'a> Cluster<'a> {
                 restore::check_verified(&listing, &verification, self.context.clock.agreed().presumed);
             warning = verified.map_err(|error| (error.code(), error.to_string()))?;
         }
-        let mut plan = self.plan(ctx, planner, listing, query).await?;
+        let mut plan = self.plan(ctx, planner, listing.clone(), query).await?;
         plan.warnings.extend(warning);
+        if let Some(shortage) = Box::pin(self.find_shortage(&listing, &plan)).await {
+            if !query.allows_missing {
+                return Err((ErrorCode::PolicyViolation, format!("{shortage} {ALLOW_EVICTION}")));
+            }
+            plan.warnings.push(shortage);
+        }
         Ok(plan)
+    }
+
+    /// Describes a broker that would evict trash entries to replicate the restored records.
+    async fn find_shortage(&self, listing: &TrashListing, plan: &RestorePlan) -> Option<String> {
+        let versioned = self.context.published.get();
+        let image = &versioned.image;
+        let checks =
+            restore::replicated_bytes(image, listing, plan).into_iter().map(|(node, bytes)| async move {
+                let request = CheckCopySpace { query: TrashQuery::default(), bytes };
+                match node == self.context.node {
+                    true => timeout(SPACE_TIMEOUT, self.check_local_space(bytes)).await.ok(),
+                    false => self.call_broker(image, node, request, SPACE_TIMEOUT).await,
+                }
+            });
+        let mut errors = join_all(checks).await.into_iter().flatten().filter_map(Result::err);
+        errors.find(|it| it.code() == ErrorCode::PolicyViolation).map(|it| it.to_string())
+    }
+
+    async fn check_local_space(&self, bytes: i64) -> OperationResult<Done> {
+        let checked = self.broker.data.check_copy_space(bytes.unsigned_abs()).await;
+        checked.map(|()| Done {}).map_err(|error| {
+            let message = format!("Broker {} cannot store the copy: {error}.", self.context.node);
+            OperationError::Failed(ErrorCode::PolicyViolation, message)
+        })
     }
 
     /// Lists all entries with the name of the topic in `query`.
@@ -398,12 +428,23 @@ impl<'a> Cluster<'a> {
         query: &TrashQuery,
     ) -> Result<Vec<TrashEntry>, ErrorCode> {
         let request = ListLocalTrash { query: query.clone() };
+        let result = self.call_broker(image, node, request, LIST_TIMEOUT).await;
+        result.ok_or(ErrorCode::NetworkException)?.map_err(|error| error.code())
+    }
+
+    /// Returns `None` if the broker does not respond within `limit`.
+    async fn call_broker<O: PrivateOperation>(
+        &self,
+        image: &Image,
+        node: NodeId,
+        request: O,
+        limit: Duration,
+    ) -> Option<OperationResult<O::Response>> {
         let sending = async {
             let connection = self.broker.query_connections.connection(image, node).await.ok()?;
-            call_node(&connection, ListenerKind::Broker, request, LIST_TIMEOUT).await.ok()
+            call_node(&connection, ListenerKind::Broker, request, limit).await.ok()
         };
-        let reply = timeout(LIST_TIMEOUT, sending).await.ok().flatten().ok_or(ErrorCode::NetworkException)?;
-        reply.result.map_err(|error| error.code())
+        Some(timeout(limit, sending).await.ok()??.result)
     }
 
     /// Checks that the active controller has a trash, with a restore of no partitions. Its registration may be missing
