@@ -7,8 +7,8 @@ use auth::{Authorizer, Operation, Principal, Resource, ResourceType};
 use private_rpc::call::{Incoming, Outgoing, decode_any_reply};
 use private_rpc::diagnosis::{MetadataFile, TrashQuery};
 use private_rpc::operations::{
-    AnyRequest, CommitPurge, Done, ListMetadataLog, OperationError, OperationKind, PurgeTrash,
-    ReadMetadataLog,
+    AnyRequest, CheckCopySpace, CommitPurge, Done, ListMetadataLog, OperationError, OperationKind,
+    PurgeTrash, ReadMetadataLog,
 };
 use wire::api::ListenerKind;
 use wire::server::Body;
@@ -92,6 +92,7 @@ fn expected(request: &AnyRequest) -> Alternatives {
         R::CheckRestart(_) | R::ReadNodeHistory(_) | R::DescribeBalancer(_) => &[&["Describe Cluster"]],
         R::ReadRecentLog(_) | R::DescribeMirrors(_) => &[&["DescribeConfigs Cluster"]],
         R::VerifyMirror(_) | R::ChangeMirror(_) => &[&["Alter Cluster"]],
+        R::CheckCopySpace(it) if it.query.topic.is_empty() => &[&["ClusterAction Cluster"]],
         R::RestoreTopic(_)
         | R::RestoreRecords(_)
         | R::PlanTrashCopy(_)
@@ -125,6 +126,7 @@ fn expected(request: &AnyRequest) -> Alternatives {
 /// Returns the samples, and those requests without a topic that need another permission.
 fn requests() -> Vec<AnyRequest> {
     let mut requests: Vec<AnyRequest> = vec![
+        CheckCopySpace { query: TrashQuery::default(), bytes: 1 }.into(),
         ListMetadataLog { topic: String::new() }.into(),
         ReadMetadataLog { topic: String::new(), file: MetadataFile::default(), position: 0 }.into(),
         PurgeTrash { query: TrashQuery::default() }.into(),
