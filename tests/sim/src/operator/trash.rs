@@ -184,6 +184,9 @@ impl Operator<'_> {
         self.maybe_stop_replica(case).await;
         self.pause(0, 2_000).await;
         self.heal_until_healthy(case).await?;
+        if self.had_full_disk(case) {
+            self.await_restore(case).await;
+        }
         // The first plan could not use the entries of unreachable brokers.
         self.restore_in_place(case).await?;
         self.await_restore(case).await;
@@ -191,6 +194,11 @@ impl Operator<'_> {
         // Faults may have left the records on too few replicas for a restore in place.
         if self.is_restore_due(case) {
             return self.restore_to_new_topic(case).await;
+        }
+        // A crash can undo an unacknowledged deletion on the leader, after the records have returned in a new topic.
+        let fallback = format!("{}-restored", case.name);
+        if self.topic_id(&fallback).is_some() && self.restored_starts(case.id).is_empty() {
+            return self.check_split(case, &fallback).await;
         }
         self.check_restored(case, &case.name.clone()).await
     }
@@ -200,20 +208,24 @@ impl Operator<'_> {
         let newest = self.cluster.newest_metadata().map(|it| it.end_offset);
         let end_of = |this: &Self, id| this.cluster.machine(id).node().map(|it| it.metadata().end_offset);
         self.wait_until(|this| this.cluster.spec.nodes().all(|id| end_of(this, id) >= newest)).await;
-        let was_full =
-            self.log.borrow().events[case.first_fault..].iter().any(|it| it.1.kind == FaultKind::DiskFull);
-        if was_full {
+        if self.had_full_disk(case) {
             sleep(RESTORE_RETRY_TIMEOUT).await;
         }
         self.pause(500, 1_000).await;
     }
 
-    /// Whether records were removed that no restore in place has covered.
+    fn had_full_disk(&self, case: &TrashCase) -> bool {
+        self.log.borrow().events[case.first_fault..].iter().any(|(_, it)| it.kind == FaultKind::DiskFull)
+    }
+
+    /// Whether records were removed that no restore in place has covered. A leader may also have evicted its entry before it
+    /// learned of the restore. The command then warns, and a second one uses the followers' entries.
     fn is_restore_due(&self, case: &TrashCase) -> bool {
         let restored = self.restored_starts(case.id);
         (0..case.plan.partitions).any(|index| {
             let start = case.application.history.acked_range(index).start;
-            self.is_trimmed(case, index) && restored.get(&index).is_none_or(|it| *it > start)
+            let is_covered = restored.get(&index).is_some_and(|it| *it <= start) && !self.had_full_disk(case);
+            self.is_trimmed(case, index) && !is_covered
         })
     }
 
