@@ -8,25 +8,29 @@ use private_rpc::diagnosis::{RestorePlan, RestoredPartition, TrashEntry, TrashLi
 
 use crate::{advances_start, by_partition, overlaps};
 
-/// Returns the bytes that each reachable broker will fetch, by the verified `listing`. In a restored topic or in place, each
-/// replica gets its own copy back.
+/// The largest size of the one segment that a source may copy.
+const SEGMENT_BYTES_MAX: i64 = i32::MAX as i64;
+
+/// Returns the bytes that each reachable follower will write, by the verified `listing`. A broker that is only a source
+/// checks its own space. In a restored topic or in place, each replica gets its own copy back.
 pub fn replicated_bytes(image: &Image, listing: &TrashListing, plan: &RestorePlan) -> BTreeMap<NodeId, i64> {
-    let mut sizes = BTreeMap::new();
     if plan.is_deleted_topic || plan.is_in_place {
-        return sizes;
+        return BTreeMap::new();
     }
     let entries =
         by_partition(listing.entries.iter().filter(|it| it.topic_id == plan.topic_id && !it.is_remote));
+    let (mut fetched, mut copied) = (BTreeMap::<NodeId, i64>::new(), BTreeMap::<NodeId, i64>::new());
     for log in &plan.partitions {
         let bytes = entries.get(&log.partition).map_or(0, |it| local_bytes(log, it));
+        let source = NodeId::new(log.holders[0]);
+        *copied.entry(source).or_default() += bytes.min(SEGMENT_BYTES_MAX);
         let replicas = possible_replicas(image, plan.topic_id, PartitionIndex::new(log.partition));
-        for follower in replicas.into_iter().filter(|it| !log.holders.contains(&it.get())) {
-            let size: &mut i64 = sizes.entry(follower).or_default();
-            *size = size.saturating_add(bytes);
+        for follower in replicas.into_iter().filter(|it| *it != source) {
+            *fetched.entry(follower).or_default() += bytes;
         }
     }
-    sizes.retain(|broker, bytes| *bytes > 0 && !listing.unreachable.contains(&broker.get()));
-    sizes
+    fetched.retain(|broker, bytes| *bytes > 0 && !listing.unreachable.contains(&broker.get()));
+    fetched.into_iter().map(|(broker, bytes)| (broker, bytes + copied.get(&broker).unwrap_or(&0))).collect()
 }
 
 /// Returns the size of the records that `log` takes from the partition's `entries`.

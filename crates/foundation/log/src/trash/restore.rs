@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 
 use disk::OpenMode;
-use model::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use model::{LeaderEpoch, Offset, TopicId, TopicPartition, TrashCause};
 
 use super::remove::{self, Clearance};
 use super::segments::link_segment;
@@ -133,9 +133,10 @@ impl Trash {
         segments.retain(|base, _| shared.is_none_or(|(shared, _)| shared != *base));
         let end =
             segments.last_key_value().map(|(base, dir)| LogEnd::of_segment(disk, dir, *base)).transpose()?;
-        // A segment that the log may still append to, or whose end the restore changes, needs disk space of its own.
+        // A segment that its log may append to again, or whose end the restore changes, needs disk space of its own.
         let copied = match shared {
             Some((base, live)) if end.is_none_or(|end| end <= base) => Some((base, live.to_owned())),
+            _ if entry.reason.cause == TrashCause::TopicDeleted => segments.pop_last(),
             _ if entry.is_part() && end != Some(entry.end) => segments.pop_last(),
             _ => None,
         };

@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use model::{Offset, Uuid};
+use model::{Offset, TrashCause, Uuid};
 
 use super::gaps::{delete_below, open_compacted};
-use super::{last_entry, open_at, partition, write_log};
+use super::{because, last_entry, open_at, partition, write_log};
+use crate::ClosedLog;
 use crate::partition::tests::{DIR, options};
 use crate::testing::erase;
 use crate::trash::{NewLog, Trash};
@@ -43,4 +44,14 @@ fn a_copy_that_ends_in_a_gap_needs_space_for_the_segment_with_its_last_record() 
     let (mut log, trash) = open_compacted(0);
     delete_below(&mut log, &[4]);
     assert_eq!(needed_bytes(&trash), Some(2 * 69));
+}
+
+#[test]
+fn a_copy_does_not_link_the_active_segment_of_a_topic_that_may_be_restored() {
+    for (cause, expected) in [(TrashCause::TopicDeleted, 2 * 69), (TrashCause::Reassigned, 0)] {
+        let (log, trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
+        let closed = ClosedLog::Open(Box::new(log), Offset::new(6));
+        trash.dispose_log(&partition("t"), closed, &because(cause)).expect("no fault");
+        assert_eq!(needed_bytes(&trash), Some(expected));
+    }
 }
