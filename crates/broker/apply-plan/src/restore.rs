@@ -162,6 +162,12 @@ pub fn remote_end(view: BrokerView<'_>, key: PartitionKey) -> Option<Offset> {
     Offset::from_wire(restore.start_offset).filter(|_| is_remote_only && restore.broker_id == view.node.get())
 }
 
+/// Returns the end of the restored records, if the partition is a copy of trash entries.
+pub fn copied_end(view: BrokerView<'_>, key: PartitionKey) -> Option<Offset> {
+    let origin = view.image.topic_by_id(key.0)?.origin.as_ref()?;
+    Offset::from_wire(view.partition(key)?.restore()?.end_offset).filter(|_| !origin.is_deleted_topic)
+}
+
 impl InPlaceRestore {
     pub(crate) fn of(view: BrokerView<'_>, key: PartitionKey) -> Option<Self> {
         let partition = view.partition(key)?;

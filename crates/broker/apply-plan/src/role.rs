@@ -6,6 +6,7 @@ use record_schemas::metadata::{BalancerMove, MoveKind, PartitionRestore};
 use replica::PartitionAssignment;
 
 use crate::balancer;
+use crate::restore::copied_end;
 use crate::view::{BrokerView, PartitionKey};
 
 /// The values that the executor applies to a replica, all under one lock.
@@ -95,11 +96,9 @@ pub fn plan(view: BrokerView<'_>, key: PartitionKey) -> Option<RolePlan<'_>> {
 
 fn unconfirmed_end(view: BrokerView<'_>, key: PartitionKey) -> Option<Offset> {
     let partition = view.partition(key).filter(|it| it.leader == Some(view.node))?;
-    let restore = partition.restore().filter(|it| it.broker_id >= 0)?;
-    let is_copy = !view.image.topic_by_id(key.0)?.origin.as_ref()?.is_deleted_topic;
     // A restore starts in an unclean epoch, which may have no leader.
     let is_first_leader = partition.leader_epoch <= partition.unclean_epoch().next();
-    Offset::from_wire(restore.end_offset).filter(|_| is_copy && is_first_leader)
+    copied_end(view, key).filter(|_| is_first_leader)
 }
 
 /// Whether the leader of `epoch` keeps its options although its topic's configs change. A leader that this step deposes must

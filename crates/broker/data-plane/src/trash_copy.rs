@@ -11,13 +11,10 @@ use tokio::time::{Instant, sleep};
 use crate::DataPlane;
 use crate::apply::restore::{entries_of, live_dir};
 use crate::partitions::leader_handle::{LeaderHandle, MirrorWriteError};
+use crate::storage::disk_space::space_for_batches;
 
 /// The size of one append. The next one waits until it is committed, so that the followers stay in the ISR.
 const APPEND_BYTES: usize = 4 << 20;
-/// The space that a copy leaves above the eviction threshold, for other writes.
-const MARGIN_BYTES: u64 = 1 << 20;
-/// The indexes of a copy are estimated as its size divided by this.
-const INDEX_DIVISOR: u64 = 100;
 /// The time for the leadership or a commit. It is twice the default time after which a follower leaves the ISR.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -53,9 +50,7 @@ impl DataPlane {
             let (dirs, space) = (&plane.dirs, &plane.dirs.space);
             let online = (0..dirs.all.len()).filter(|dir| !dirs.failed.contains(*dir));
             // Placement avoids cordoned directories, and then nearly full ones.
-            online
-                .map(|dir| (space.is_cordoned(dir), space.level(dir), plane.bytes_until_eviction(dir)))
-                .min()
+            online.map(|dir| (space.is_cordoned(dir), space.level(dir), plane.appendable_bytes(dir))).min()
         };
         let fullest = self.plane.options.blocking.run(measure).await;
         check_space(bytes, fullest.map_or(0, |(_, _, available)| available))
@@ -127,7 +122,7 @@ fn append_next(
     // Only a single batch can be appended more than `i32::MAX` offsets after the log's end.
     let bytes_max = if end == Offset::ZERO { 1 } else { APPEND_BYTES };
     let Some((mut batches, next)) = reader.read(bytes_max)? else { return Ok(None) };
-    check_space(batches.len() as u64, leader.bytes_until_eviction())?;
+    check_space(batches.len() as u64, leader.appendable_bytes())?;
     match leader.append_copied(None, end, &mut batches) {
         Ok(()) => Ok(Some(next)),
         Err(MirrorWriteError::Outdated) => Err(TrashCopyError::NotEmpty),
@@ -138,7 +133,7 @@ fn append_next(
 /// Checks that `bytes` of batches fit into the `available` space above the eviction threshold. Eviction could erase the
 /// entries that are being copied.
 fn check_space(bytes: u64, available: u64) -> Result<(), TrashCopyError> {
-    let needed = bytes.saturating_add(bytes / INDEX_DIVISOR + MARGIN_BYTES);
+    let needed = space_for_batches(bytes);
     if needed <= available { Ok(()) } else { Err(TrashCopyError::NoSpace { needed, available }) }
 }
 

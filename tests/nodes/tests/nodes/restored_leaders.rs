@@ -302,6 +302,24 @@ fn a_new_topic_that_is_deleted_before_it_got_its_records_returns_with_a_warning(
     });
 }
 
+#[test]
+fn a_new_topic_from_a_whole_log_that_has_lost_a_segment_is_reported() {
+    for base in [0, 1] {
+        run(async {
+            let cluster = start(&[2]).await;
+            let client = cluster.client(1).await;
+            reassign(&client, "t", &[3]).await;
+            wait_for_isr(&client, "t", "3 [3]").await;
+            let segment = segment_in_trash(&cluster, 2, base).await;
+            let (plan, source) = plan_new_topic(&cluster).await;
+            cluster.disk(source).remove_file(&segment).expect("it exists");
+            commit(&cluster, plan).await;
+            assert!(is_reported(&cluster, source).await);
+            cluster.stop_all().await;
+        });
+    }
+}
+
 /// Whether `broker` reports that `u` lacks restored records.
 async fn is_reported(cluster: &Cluster, broker: i32) -> bool {
     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -60,7 +60,8 @@ pub(super) fn open_partition(
     let high_watermark = opened.as_ref().map_or(Offset::ZERO, |(_, it)| *it);
     let log = opened.map(|(log, _)| log);
     let awaits_retry = source.is_some() && matches!(log, Err(LogError::Io { .. }));
-    let lacks_start = source.zip(log.as_ref().ok()).is_some_and(|(it, log)| it.lacks_start(log));
+    let is_incomplete =
+        source.zip(log.as_ref().ok()).is_some_and(|(it, log)| it.is_incomplete_copy(plane, log));
     let unopened = match &log {
         Err(LogError::Corrupt { path: file, reason }) => {
             Some((path, format!("{}: {reason}", file.display())))
@@ -85,7 +86,8 @@ pub(super) fn open_partition(
     let mut state =
         PartitionState::new(plane.options.node, log, high_watermark, settings, remote, dir_and_failed);
     (state.faults.is_superseded, state.faults.unopened) = (is_superseded, unopened);
-    state.faults.lacks_restored_records = lacks_entry || lacks_start;
+    state.faults.lacks_restored_records = lacks_entry || is_incomplete;
+    state.faults.copied_end = restore::copied_end(view, key);
     state.faults.awaits_restore_retry = awaits_retry;
     Partition::new(key, name, state)
 }

@@ -82,9 +82,11 @@ impl RestoreSource {
         })
     }
 
-    /// Whether `log` is a copy that has lost its first segment. Only these entries have even the empty segments.
-    pub(super) fn lacks_start(&self, log: &Log) -> bool {
-        self.entry.reason.cause.advances_start() && log.start_offset() > self.start
+    /// Whether `log` is a copy of entries that have lost a segment. Blocks on the file system.
+    pub(super) fn is_incomplete_copy(&self, plane: &PlaneState, log: &Log) -> bool {
+        // The first segment may be that of an earlier entry.
+        let lacks_start = self.entry.reason.cause.advances_start() && log.start_offset() > self.start;
+        lacks_start || (!self.continues_topic && plane.trash.dirs[self.dir].is_damaged(&self.entry))
     }
 }
 

@@ -10,7 +10,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use log::LogError;
-use metadata::Image;
 use model::{Millis, Offset};
 use records::batch::{BatchHeader, Batches};
 use replica::ReplicaRole;
@@ -35,7 +34,6 @@ pub(super) fn validate(plane: &PlaneState, deadline: Millis) {
     let (mut queue, mut unread, mut segment_ends) = (VecDeque::new(), Vec::new(), Vec::new());
     for partition in plane.partitions() {
         partition.peek().check_tiering_config(&metadata.image, &partition.name);
-        partition.peek().faults.copied_end = copied_end(&metadata.image, &partition);
         let known: Vec<Offset> = partition.peek().faults.corruptions.keys().copied().collect();
         let remaining = known.into_iter().filter_map(|offset| step(&partition, offset, clock.now()).err());
         let remaining = remaining.map(|it| (it.offset, it)).collect();
@@ -75,13 +73,6 @@ pub(super) fn validate(plane: &PlaneState, deadline: Millis) {
             }
         }
     }
-}
-
-/// Returns the end of the restored records, if the partition is a copy of a trash entry.
-fn copied_end(image: &Image, partition: &Partition) -> Option<Offset> {
-    let topic = image.topic_by_id(partition.key.0)?;
-    let end = topic.partition(partition.key.1)?.restore()?.end_offset;
-    Offset::from_wire(end).filter(|_| topic.origin.as_ref().is_some_and(|it| !it.is_deleted_topic))
 }
 
 /// Splits a log at the positions of its readers.

@@ -162,9 +162,9 @@ impl LeaderHandle {
     }
 
     /// Returns the bytes that the log can grow by before trash entries are evicted. Blocks on the file system.
-    pub(crate) fn bytes_until_eviction(&self) -> u64 {
+    pub(crate) fn appendable_bytes(&self) -> u64 {
         let dir = self.partition.peek().dir;
-        self.plane.bytes_until_eviction(dir)
+        self.plane.appendable_bytes(dir)
     }
 
     /// Returns the log's offsets, or `None` if the epoch has ended.

@@ -39,8 +39,7 @@ const PURGE_POLL: Duration = Duration::from_millis(200);
 const VERIFICATIONS_MAX: usize = 2;
 /// The time for a broker to measure its free space.
 const SPACE_TIMEOUT: Duration = Duration::from_secs(5);
-const ALLOW_EVICTION: &str =
-    "If you allow it (--allow-missing), the broker erases its oldest entries, of any topic.";
+const ALLOW_SHORTAGE: &str = "If you allow it (--allow-missing), that replica waits for free space.";
 const TRASH_CHANGED: &str = "The topic's trash entries changed during their verification. Repeat this.";
 const REMOTE_UNREADABLE: &str = "The remote storage cannot be read. If the deleted topic was tiered, repeat this later under another name (--as) for its older records.";
 const COPY_MEANWHILE: &str =
@@ -264,7 +263,7 @@ impl<'a> Cluster<'a> {
         plan.warnings.extend(warning);
         if let Some(shortage) = Box::pin(self.find_shortage(&listing, &plan)).await {
             if !query.allows_missing {
-                return Err((ErrorCode::PolicyViolation, format!("{shortage} {ALLOW_EVICTION}")));
+                return Err((ErrorCode::PolicyViolation, format!("{shortage} {ALLOW_SHORTAGE}")));
             }
             plan.warnings.push(shortage);
         }
