@@ -17,6 +17,8 @@ use crate::ports::free_port;
 
 /// An arbitrary ID: the training cluster is discarded.
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
+/// The default is one array of half the heap, for which the JVM does not always find contiguous space.
+const CLEANER_BUFFER: &str = "log.cleaner.dedupe.buffer.size=2097152";
 /// Suppresses the warning for each class that cannot be archived.
 const NO_CDS_LOG: &str = "-Xlog:cds=off";
 /// Maps the archive at its original address. Otherwise each JVM would relocate all of it.
@@ -114,7 +116,7 @@ impl Training {
             ),
         };
         let path = self.dir.join("server.properties");
-        fs::write(&path, format!("{own}log.dirs={}\n", self.dir.join("logs").display()))?;
+        fs::write(&path, format!("{own}{CLEANER_BUFFER}\nlog.dirs={}\n", self.dir.join("logs").display()))?;
         Ok(path.display().to_string())
     }
 
