@@ -2,12 +2,14 @@
 
 use std::cell::Cell;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use apply_plan::restore::{InPlaceRestore, RestoreFallback};
 use disk::{Disk, MemDisk, OpenMode};
 use log::trash::{Disposal, Entry, Reason};
 use model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TrashCause, Uuid};
+use net::{Blocking, LatencyModel, WorkLatency};
 use private_rpc::diagnosis::TrashQuery;
 use record_schemas::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
@@ -329,6 +331,36 @@ fn rejected_appends_scan_claimed_entries_once_per_measurement() {
             assert!((0..10).all(|_| plane.dirs.check_append(0, &plane.trash, &claims, now).is_err()));
             assert_eq!(claims.0.get(), 1);
         }
+    });
+}
+
+struct SlowDisk;
+
+impl LatencyModel for SlowDisk {
+    fn next_latency(&self) -> WorkLatency {
+        WorkLatency { before: Duration::from_millis(100), after: Duration::ZERO }
+    }
+}
+
+#[test]
+fn a_replica_is_reported_as_offline_even_while_it_retries_its_restore() {
+    run(async {
+        let disk = disk();
+        let mut harness = Harness::open_with(&disk, true, Blocking::Timed(Arc::new(SlowDisk))).await;
+        harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)]).await;
+        delete_new_record(&harness, || ());
+        let deletion = Some(TopicDeletion { time: 1_700_000_000_000, ..TopicDeletion::default() });
+        harness.apply_records(vec![RemoveTopicRecord { topic_id: TOPIC, deletion }.into()]).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        disk.exhaust_descriptors_after(Some(0));
+        harness.apply_records(topic_restore()).await;
+        for _ in 0..500 {
+            assert!(harness.data.replica_faults().iter().any(|it| it.kind == FaultKind::Offline));
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        disk.exhaust_descriptors_after(None);
+        tokio::time::sleep(Duration::from_secs(15)).await;
+        assert_eq!(harness.roles(), ["t-0 leads 0"]);
     });
 }
 

@@ -1,6 +1,7 @@
 //! Tests that removed records reach the trash and return from it, even with a power loss at any step.
 
 mod compaction;
+mod concurrency;
 mod foreign;
 mod gaps;
 mod space;

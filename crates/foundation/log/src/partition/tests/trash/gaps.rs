@@ -126,6 +126,25 @@ fn an_entry_that_a_full_disk_evicts_does_not_return_after_a_power_loss() {
 }
 
 #[test]
+fn a_segment_stays_in_the_log_if_a_full_disk_can_neither_add_it_to_its_entry_nor_evict_that() {
+    let mut failures = 0;
+    for steps in 0..20 {
+        let disk = write_log(|_| ());
+        let (mut log, trash) = open_at(&disk, 0).expect("no fault");
+        delete_below(&mut log, &[3]);
+        disk.set_capacity(Some(disk.used_bytes()));
+        disk.fail_after(steps);
+        failures +=
+            usize::from(log.advance_start_offset(Offset::new(4), &erase()).is_err_and(|it| it.is_full()));
+        assert!(
+            trash.take_unwritten().is_empty() || !trash.has(|_| true),
+            "{steps}: an evicted entry is listed"
+        );
+    }
+    assert!(failures > 0, "the eviction fails at some step");
+}
+
+#[test]
 fn a_copy_reaches_the_end_of_its_entry_unless_it_lacks_records() {
     for (len, end) in [(69, 4), (0, 4), (0, 3)] {
         let (mut log, trash) = open_compacted(len);
