@@ -226,9 +226,8 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
             format!("it starts at offset {} instead of {}", offsets.start, log.recorded_start_offset());
         found.push((FaultKind::SegmentMissing, error, Some(offsets.start)));
     }
-    if known.is_superseded
-        || (known.lacks_restored_records && matches!(state.replica.role(), ReplicaRole::Leader(_)))
-    {
+    let has_role = matches!(state.replica.role(), ReplicaRole::Leader(_) | ReplicaRole::Follower(_));
+    if known.is_superseded || (known.lacks_restored_records && has_role) {
         found.push((FaultKind::Superseded, log.dir().display().to_string(), None));
     }
     if known.is_tiering_unset && !state.settings.topic.remote.is_enabled {

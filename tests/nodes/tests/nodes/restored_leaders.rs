@@ -5,6 +5,7 @@ use std::time::Duration;
 use disk::{Disk, OpenMode};
 use private_rpc::diagnosis::{RestorePlan, TrashQuery, fault_kind};
 use private_rpc::operations::{CommitRestore, DescribeNode, PurgeTrash, RestoreRecords, RestoreTopic};
+use wire::messages::ElectLeadersRequest;
 
 use crate::corrupt_entries::{POSITIONS, check_restored, check_served, segment_in_trash, start};
 use crate::restored_offsets::{delete, restore};
@@ -318,6 +319,27 @@ fn a_new_topic_from_a_whole_log_that_has_lost_a_segment_is_reported() {
             cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn a_gap_in_an_earlier_entry_of_a_new_topic_is_reported_under_its_next_leader_too() {
+    run(async {
+        let cluster = start(&[2, 3]).await;
+        let client = cluster.client(2).await;
+        assert_eq!(delete_records(&client, "t", 2, 5_000).await, "low 2");
+        let segments = [segment_in_trash(&cluster, 2, 1).await, segment_in_trash(&cluster, 3, 1).await];
+        let (plan, source) = trim_and_plan(&cluster).await;
+        let (segment, other) = if source == 2 { (&segments[0], 3) } else { (&segments[1], 2) };
+        cluster.disk(source).remove_file(segment).expect("it exists");
+        commit(&cluster, plan).await;
+        wait_for_isr(&client, "u", &format!("{source} [2, 3]")).await;
+        assert!(is_reported(&cluster, source).await);
+        reassign(&client, "u", &[other, source]).await;
+        client.send(2, ElectLeadersRequest::default().with_topic_partitions(None)).await;
+        wait_for_isr(&client, "u", &format!("{other} [2, 3]")).await;
+        assert!(is_reported(&cluster, source).await);
+        cluster.stop_all().await;
+    });
 }
 
 /// Whether `broker` reports that `u` lacks restored records.

@@ -86,7 +86,8 @@ impl RestoreSource {
     pub(super) fn is_incomplete_copy(&self, plane: &PlaneState, log: &Log) -> bool {
         // The first segment may be that of an earlier entry.
         let lacks_start = self.entry.reason.cause.advances_start() && log.start_offset() > self.start;
-        lacks_start || (!self.continues_topic && plane.trash.dirs[self.dir].is_damaged(&self.entry))
+        lacks_start
+            || (!self.continues_topic && plane.trash.dirs[self.dir].is_damaged_from(self.start, &self.entry))
     }
 }
 

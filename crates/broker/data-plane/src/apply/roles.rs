@@ -37,7 +37,6 @@ impl MetadataApplier {
             }
             match transition {
                 RoleTransition::BecomeFollower { leader, epoch } => {
-                    partition.peek().faults.lacks_restored_records = false;
                     fetcher_changes.follow(leader, epoch, partition.clone());
                 }
                 RoleTransition::BecomeLeader { .. } | RoleTransition::Stop => fetcher_changes.stop(key),
@@ -89,6 +88,8 @@ fn assign(
         state.faults.lacks_restored_records = true;
     }
     if matches!(transition, RoleTransition::BecomeFollower { .. }) {
+        // The other replicas of a copy have only what this one had when it led.
+        state.faults.lacks_restored_records &= state.faults.copied_end.is_some() && plan.is_in_isr;
         let mut log = state.log.as_mut().filter(|_| !plan.is_complete);
         log.iter_mut().for_each(|log| log.claim_first_epoch_if_emptied());
         state.is_unverified = log.is_some_and(|log| log.start_offset() < log.end_offset());

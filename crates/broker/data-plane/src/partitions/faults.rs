@@ -38,7 +38,7 @@ pub struct FaultState {
     /// Whether it is the only replica, and the log that it last served is missing.
     pub is_superseded: bool,
     /// Whether a restored log lacks records, because the broker had no trash entry or a damaged one. Following a leader
-    /// clears it.
+    /// with another source clears it.
     pub lacks_restored_records: bool,
     /// Whether its trash entry cannot be restored yet, as for lack of disk space.
     pub awaits_restore_retry: bool,

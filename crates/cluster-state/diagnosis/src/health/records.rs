@@ -189,7 +189,12 @@ fn fault_fix(cluster: &ClusterObservation, id: i32, fault: &ReplicaFault) -> Str
         false => String::new(),
     };
     let path = text::quoted(&fault.path);
+    let mut superseded = cluster.brokers().flat_map(|it| it.faults(fault_kind::SUPERSEDED));
+    let is_superseded = superseded.any(|it| it.topic == *topic && it.partition == *partition);
     match (fault.kind, intact_replica(cluster, id, fault)) {
+        (fault_kind::SEGMENT_MISSING, _) if is_superseded => {
+            "first follow the advice for `log-superseded`, which is reported for the same partition".to_owned()
+        }
         (fault_kind::REMOTE_UNREADABLE, _) => format!(
             "repair the access to the remote storage, or restore that object from a backup or an earlier version{skip}"
         ),

@@ -372,6 +372,15 @@ fn a_corrupt_log_is_replaced_only_from_an_intact_replica_in_the_isr() {
 }
 
 #[test]
+fn a_gap_in_an_incomplete_restore_is_not_repaired_from_its_other_replicas() {
+    let plant = |cluster: &mut ClusterObservation| {
+        add_fault(&mut cluster.nodes[0], fault_kind::SEGMENT_MISSING, &[1, 2, 3]);
+        add_fault(&mut cluster.nodes[1], fault_kind::SUPERSEDED, &[1, 2, 3]);
+    };
+    assert!(fix(plant, "segment-missing").contains("`log-superseded`"));
+}
+
+#[test]
 fn a_replica_that_is_being_copied_is_not_expected_in_the_isr() {
     let reassign = |cluster: &mut ClusterObservation, replicas, isr| {
         topic(cluster).partitions[0] =

@@ -38,6 +38,13 @@ impl Trash {
         entry.is_corrupt == Some(true) || checked.unwrap_or_else(|error| !disk::is_temporary(&error))
     }
 
+    /// Whether `entry`, or an entry with the records from `start` up to it, [is damaged](Self::is_damaged).
+    pub fn is_damaged_from(&self, start: Offset, entry: &Entry) -> bool {
+        self.related_entries(entry)
+            .iter()
+            .any(|it| start < it.end && it.end <= entry.end && self.is_damaged(it))
+    }
+
     /// Whether records were lost in the `gap` after the segment of `entries` at `base`.
     pub(super) fn is_lost(&self, entries: &[Entry], base: Offset, gap: Range<Offset>) -> io::Result<bool> {
         for entry in entries.iter().filter(|it| !gap.is_empty() && it.start < gap.end && gap.start <= it.end)
