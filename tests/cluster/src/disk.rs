@@ -93,8 +93,12 @@ struct Mount {
 
 impl Mount {
     fn new(image: &Path, bytes: u64) -> Result<Self> {
+        Self::formatted_by(Command::new("mkfs.ext4").args(["-m", "0"]), image, bytes)
+    }
+
+    fn formatted_by(mkfs: &mut Command, image: &Path, bytes: u64) -> Result<Self> {
         File::create(image)?.set_len(bytes)?;
-        run(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(image))?;
+        run(mkfs.arg("-q").arg(image))?;
         let dir = image.with_extension("mounted");
         fs::create_dir_all(&dir)?;
         run(Command::new("mount").args(["-o", "loop"]).arg(image).arg(&dir))?;
@@ -121,4 +125,32 @@ fn run(command: &mut Command) -> Result<()> {
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{command:?}: {}", stderr.trim());
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use ::disk::{Disk, RealDisk};
+
+    use super::{Command, File, INNER_BYTES, Mount, Result};
+
+    #[test]
+    #[ignore = "needs root, loop devices, e2fsprogs and xfsprogs"]
+    fn a_growing_file_occupies_no_more_than_its_file_system_is_known_to_preallocate() -> Result<()> {
+        for (mkfs, factor) in [("mkfs.ext4", 1), ("mkfs.xfs", 2)] {
+            let dir = tempfile::tempdir()?;
+            let mount =
+                Mount::formatted_by(&mut Command::new(mkfs), &dir.path().join("disk.img"), INNER_BYTES)?;
+            assert_eq!(RealDisk.preallocates_speculatively(&mount.dir), factor == 2, "{mkfs}");
+            let (mut file, free) =
+                (File::create(mount.dir.join("segment"))?, RealDisk.free_bytes(&mount.dir)?);
+            for mebibytes in 1..=70 {
+                file.write_all(&vec![1; 1 << 20])?;
+                let used = free.saturating_sub(RealDisk.free_bytes(&mount.dir)?) >> 20;
+                assert!(used <= factor * (mebibytes + 1), "{mkfs}: {mebibytes} MiB occupy {used}");
+            }
+        }
+        Ok(())
+    }
 }

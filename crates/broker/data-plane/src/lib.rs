@@ -35,6 +35,7 @@ mod throttle;
 mod trash;
 mod trash_copy;
 mod trash_listing;
+mod trash_space;
 mod trash_verification;
 
 use std::path::Path;
@@ -90,6 +91,7 @@ pub use crate::storage::dirs::DirOptions;
 use crate::storage::open::{LoadOptions, LoadedLogs};
 use crate::trash::BrokerTrash;
 pub use crate::trash_copy::TrashCopyError;
+pub use crate::trash_space::SpaceShortage;
 
 /// The data plane of one broker.
 pub struct DataPlane {

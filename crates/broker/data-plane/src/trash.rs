@@ -40,6 +40,8 @@ pub struct BrokerTrash {
     pub history: SettingsHistory,
     /// The verifications that a repeated request continues, with their expiry.
     pub verifications: Mutex<BTreeMap<VerificationKey, (Millis, Verification)>>,
+    /// For each topic of a recent restore, the time of its check for disk space, and the bytes that this broker fetches.
+    pub reservations: Mutex<BTreeMap<String, (Millis, u64)>>,
     /// The earliest end of the suspension of expiry, if it is suspended. That is assumed until the first check.
     held_until: Mutex<Option<Timestamp>>,
     clock: Arc<dyn net::Clock>,
@@ -66,6 +68,7 @@ impl BrokerTrash {
             dirs,
             history,
             verifications: Mutex::default(),
+            reservations: Mutex::default(),
             held_until: Mutex::new(Some(Timestamp::new(0))),
             clock,
             evictions: Mutex::default(),

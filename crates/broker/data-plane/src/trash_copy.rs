@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::DataPlane;
 use crate::apply::restore::{entries_of, live_dir};
 use crate::partitions::leader_handle::{LeaderHandle, MirrorWriteError};
-use crate::storage::disk_space::space_for_batches;
+use crate::trash_space::{SpaceShortage, check_space};
 
 /// The size of one append. The next one waits until it is committed, so that the followers stay in the ISR.
 const APPEND_BYTES: usize = 4 << 20;
@@ -34,28 +34,13 @@ pub enum TrashCopyError {
     NotEmpty,
     #[error("the broker does not lead the new partition, or its followers do not replicate it")]
     Unavailable,
-    #[error(
-        "it needs {needed} bytes of disk space, but would erase trash entries after {available} (log.trash.min.free.bytes). Add disk space, or copy a single entry (--entry)"
-    )]
-    NoSpace { needed: u64, available: u64 },
+    #[error("{0}. Add disk space, or copy a single entry (--entry)")]
+    NoSpace(#[from] SpaceShortage),
     #[error("{0}")]
     Append(String),
 }
 
 impl DataPlane {
-    /// Checks that new replicas with `bytes` in total evict no trash entry, in whichever log directory they are placed.
-    pub async fn check_copy_space(&self, bytes: u64) -> Result<(), TrashCopyError> {
-        let plane = self.plane.clone();
-        let measure = move || {
-            let (dirs, space) = (&plane.dirs, &plane.dirs.space);
-            let online = (0..dirs.all.len()).filter(|dir| !dirs.failed.contains(*dir));
-            // Placement avoids cordoned directories, and then nearly full ones.
-            online.map(|dir| (space.is_cordoned(dir), space.level(dir), plane.appendable_bytes(dir))).min()
-        };
-        let fullest = self.plane.options.blocking.run(measure).await;
-        check_space(bytes, fullest.map_or(0, |(_, _, available)| available))
-    }
-
     /// Copies the records from `start` to the end of the entry of `query` to its target, and waits until they are
     /// committed. A dry run only reads them. Returns their size, and the first offsets of the transactions with an
     /// unknown outcome.
@@ -122,19 +107,12 @@ fn append_next(
     // Only a single batch can be appended more than `i32::MAX` offsets after the log's end.
     let bytes_max = if end == Offset::ZERO { 1 } else { APPEND_BYTES };
     let Some((mut batches, next)) = reader.read(bytes_max)? else { return Ok(None) };
-    check_space(batches.len() as u64, leader.appendable_bytes())?;
+    check_space(batches.len() as u64, 0, leader.appendable_bytes())?;
     match leader.append_copied(None, end, &mut batches) {
         Ok(()) => Ok(Some(next)),
         Err(MirrorWriteError::Outdated) => Err(TrashCopyError::NotEmpty),
         Err(error) => Err(TrashCopyError::Append(error.to_string())),
     }
-}
-
-/// Checks that `bytes` of batches fit into the `available` space above the eviction threshold. Eviction could erase the
-/// entries that are being copied.
-fn check_space(bytes: u64, available: u64) -> Result<(), TrashCopyError> {
-    let needed = space_for_batches(bytes);
-    if needed <= available { Ok(()) } else { Err(TrashCopyError::NoSpace { needed, available }) }
 }
 
 async fn poll<T>(check: impl Fn() -> Option<T>) -> Result<T, TrashCopyError> {

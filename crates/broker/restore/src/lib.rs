@@ -18,7 +18,7 @@ use model::{ErrorCode, TopicId, TrashCause};
 use private_rpc::diagnosis::{RestoredPartition, TrashEntry};
 
 pub use records::{plan_copy, plan_records};
-pub use space::replicated_bytes;
+pub use space::{has_last_copies, replicated_bytes};
 pub use topic::plan_topic;
 pub use verification::{check_verified, is_covered, verification_query};
 

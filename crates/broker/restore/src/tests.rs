@@ -1,5 +1,7 @@
 //! Tests for the plans, on three brokers with topic `t`.
 
+mod space;
+
 use metadata::{Image, MetadataDelta};
 use model::{Offset, Uuid};
 use private_rpc::diagnosis::{OffsetGap, RestorePlan, TrashEntry, TrashListing, TrashQuery};
@@ -7,7 +9,7 @@ use record_schemas::metadata::{
     DeletedConfig, MetadataRecord, PartitionRecord, RemoveTopicRecord, TopicDeletion, TopicRecord,
 };
 
-use crate::{RestoreError, plan_copy, plan_records, plan_topic, replicated_bytes};
+use crate::{RestoreError, plan_copy, plan_records, plan_topic};
 
 /// Creates `t` with the ISR 1, 2 and the leader 2, once for each ID. Each but a live last one is deleted.
 fn image(ids: &[u128], is_live: bool) -> Image {
@@ -528,22 +530,4 @@ fn a_plan_with_other_entries_or_for_a_new_topic_needs_another_verification() {
     assert!(crate::is_covered(&of("", i64::MAX), &TrashQuery::default()));
     assert!(!crate::is_covered(&of("ac", 5), &of("ab", 5)));
     assert!(!crate::is_covered(&of("a", i64::MAX), &of("ab", 5)));
-}
-
-#[test]
-fn a_follower_needs_space_for_the_partitions_whose_source_it_is_too() {
-    let mut image = image(&[7], true);
-    let (topic_id, replicas) = (Uuid::from_u128(7), vec![2, 3]);
-    let second =
-        PartitionRecord { topic_id, partition_id: 1, isr: replicas.clone(), replicas, ..Default::default() };
-    image.replay(Offset::ZERO, &second.into(), &mut MetadataDelta::default()).expect("valid");
-    let mut listing = listing("1 records-deleted 0 5 0; 2 records-deleted 0 5 0", &[]);
-    listing.entries[0].verified_bytes = 100;
-    (listing.entries[1].partition, listing.entries[1].bytes) = (1, 20);
-    let plan = plan_records(&image, &listing, &query()).expect("a plan");
-    let sizes = replicated_bytes(&image, &listing, &plan);
-    assert_eq!(
-        Vec::from_iter(sizes.iter().map(|(broker, bytes)| (broker.get(), *bytes))),
-        [(2, 120), (3, 120)]
-    );
 }

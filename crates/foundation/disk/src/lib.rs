@@ -127,6 +127,10 @@ pub trait Disk: Send + Sync + 'static {
     }
     /// Returns the capacity of the file system that contains `path`.
     fn total_bytes(&self, path: &Path) -> io::Result<u64>;
+    /// Whether the file system of `dir` preallocates by itself, so that a growing file occupies up to twice its size.
+    fn preallocates_speculatively(&self, _dir: &Path) -> bool {
+        false
+    }
     /// Returns the bytes that one reader may load into the page cache before it uses them.
     fn cache_budget(&self) -> u64 {
         u64::MAX

@@ -127,6 +127,16 @@ pub(crate) fn is_on_ext4(file: &File) -> bool {
     false
 }
 
+/// Whether a directory is on XFS.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux has XFS"))]
+pub(crate) fn is_on_xfs(dir: &std::path::Path) -> bool {
+    #[cfg(target_os = "linux")]
+    if !is_portable() {
+        return rustix::fs::statfs(dir).is_ok_and(|stat| stat.f_type == libc::XFS_SUPER_MAGIC);
+    }
+    false
+}
+
 /// Whether a range is in the page cache. The fallback assumes that it is, so the read itself waits for the disk.
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "the fallback does nothing"))]
 pub(crate) fn is_cached(file: &File, position: u64, len: usize, expects_miss: bool) -> bool {

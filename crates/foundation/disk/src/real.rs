@@ -250,6 +250,11 @@ impl Disk for RealDisk {
         Some(open_file_cache())
     }
 
+    fn preallocates_speculatively(&self, dir: &Path) -> bool {
+        let _call = Call::begin();
+        os::is_on_xfs(dir)
+    }
+
     fn total_bytes(&self, path: &Path) -> io::Result<u64> {
         let _call = Call::begin();
         let stat = rustix::fs::statvfs(path)?;

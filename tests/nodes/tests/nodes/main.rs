@@ -59,5 +59,6 @@ mod tiered;
 mod timely_retention;
 mod transactions;
 mod trash_copies;
+mod trash_space;
 mod user_access;
 mod vulnerabilities;

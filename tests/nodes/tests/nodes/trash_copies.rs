@@ -12,17 +12,14 @@ use config::ClientSecurity;
 use disk::{Disk, read_file, write_atomically};
 use model::ErrorCode;
 use private_rpc::diagnosis::{RestorePlan, TrashQuery};
-use private_rpc::operations::RestoreRecords;
 use tokio::time::sleep;
 use wire::list_offsets::EARLIEST;
 use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use wire::messages::{DeleteRecordsRequest, topic};
 
-use crate::restored_leaders::{commit, plan_new_topic};
 use crate::restored_offsets::{delete, restore};
 use crate::support::records::{
     batch, create, create_on, delete_records, fetch, leader, offset_at, produce, produce_request,
-    wait_for_isr,
 };
 use crate::support::transactions::{PROTOCOLS, TxnProducer, try_read, wait_for_values};
 use crate::support::{Client, Cluster, run, trash};
@@ -300,60 +297,6 @@ fn a_copy_takes_no_broker_below_the_eviction_threshold() {
         assert!(error.to_string().contains("would erase trash entries"), "{error}");
         cluster.disk(source).set_capacity(None);
         copy(&mut admin(&cluster), &plan, false).await.expect("the entry exists, and the topic is empty");
-    });
-}
-
-#[test]
-fn the_follower_of_a_new_topic_evicts_no_entries() {
-    run(async {
-        let config = "log.trash.min.free.bytes=10000000\nlog.dir.reserve.bytes=100000\nauto.leader.rebalance.enable=false\n";
-        let cluster = Cluster::start_configured(1, 3, config).await;
-        let client = cluster.client(2).await;
-        create_on(&client, "t", &[2, 3], &[("retention.ms", "-1")]).await;
-        sleep(SETTLE).await;
-        for offset in 0..3 {
-            assert_eq!(
-                produce(&client, "t", -1, batch(&["a".repeat(300_000).as_str()], None)).await,
-                Ok(offset)
-            );
-        }
-        // Both entries have their record in the log's segment.
-        assert_eq!(delete_records(&client, "t", 1, 5_000).await, "low 1");
-        assert_eq!(delete_records(&client, "t", 2, 5_000).await, "low 2");
-        sleep(SETTLE).await;
-        let (plan, source) = plan_new_topic(&cluster).await;
-        let follower = if source == 2 { 3 } else { 2 };
-        // The check has a margin of 1 MiB and 1% of the free space. The result is the number of warnings.
-        for (free, allows_missing, expected) in [
-            (11_900_000, false, Ok(0)),
-            (11_720_000, false, Err(ErrorCode::PolicyViolation)),
-            (11_720_000, true, Ok(1)),
-        ] {
-            let disk = cluster.disk(follower);
-            disk.set_capacity(Some(disk.used_bytes() + free));
-            sleep(SETTLE).await;
-            for node in [1, follower] {
-                let (topic, target) = ("t".to_owned(), "u".to_owned());
-                let query =
-                    TrashQuery { topic, target, is_dry_run: true, allows_missing, ..TrashQuery::default() };
-                let plan = cluster.client(node).await.invoke(RestoreRecords { query }).await;
-                assert_eq!(
-                    plan.map(|it| it.warnings.len()).map_err(|it| it.code()),
-                    expected,
-                    "{free} bytes"
-                );
-            }
-        }
-        // The space is used up after the check.
-        let disk = cluster.disk(follower);
-        disk.set_capacity(Some(disk.used_bytes() + 10_300_000));
-        commit(&cluster, plan).await;
-        sleep(5 * SETTLE).await;
-        wait_for_isr(&client, "u", &format!("{source} [{source}]")).await;
-        assert_eq!(trash::entries(&client).await.len(), 4);
-        disk.set_capacity(None);
-        wait_for_isr(&client, "u", &format!("{source} [2, 3]")).await;
-        cluster.stop_all().await;
     });
 }
 

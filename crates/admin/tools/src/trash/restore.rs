@@ -30,7 +30,7 @@ pub struct TopicArguments {
     /// Select the topic with this ID, if several had the name. `kastle trash list` shows the IDs.
     #[arg(long, value_name = "ID", value_parser = parse_topic_id, allow_hyphen_values = true)]
     topic_id: Option<TopicId>,
-    /// Restore the topic even if some partitions have no copy on any broker, or lack remote segments.
+    /// Restore the topic even if some partitions have no copy on any broker or lack remote segments, or if a broker lacks disk space.
     #[arg(long)]
     allow_missing: bool,
     #[command(flatten)]

@@ -164,7 +164,7 @@ impl LeaderHandle {
     /// Returns the bytes that the log can grow by before trash entries are evicted. Blocks on the file system.
     pub(crate) fn appendable_bytes(&self) -> u64 {
         let dir = self.partition.peek().dir;
-        self.plane.appendable_bytes(dir)
+        self.plane.dirs.appendable_bytes(dir, &self.plane.trash)
     }
 
     /// Returns the log's offsets, or `None` if the epoch has ended.

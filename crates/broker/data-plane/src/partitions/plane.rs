@@ -35,7 +35,7 @@ use crate::partitions::transactions::TxnHooks;
 use crate::partitions::txn_coordinator_client::TxnCoordinatorClient;
 use crate::partitions::waiters::{Waiter, WakeOn};
 use crate::storage::dirs::{DirOptions, LogDirs};
-use crate::storage::disk_space::{LowDiskSpace, PREALLOCATION_DIVISOR};
+use crate::storage::disk_space::LowDiskSpace;
 use crate::throttle::Throttles;
 use crate::trash::BrokerTrash;
 
@@ -219,12 +219,6 @@ impl PlaneState {
     /// unknown. Blocks on the file system, and must not be called under a partition lock.
     pub fn bytes_until_eviction(&self, dir: usize) -> u64 {
         self.dirs.bytes_until_eviction(dir, &self.trash)
-    }
-
-    /// Like [`Self::bytes_until_eviction`], without the space that an append may preallocate.
-    pub fn appendable_bytes(&self, dir: usize) -> u64 {
-        let free = self.dirs.disk.free_bytes(&self.dirs.all[dir].0).unwrap_or(0);
-        self.bytes_until_eviction(dir).saturating_sub(free / PREALLOCATION_DIVISOR)
     }
 
     /// Whether the balancer is moving the partition, or its leadership.

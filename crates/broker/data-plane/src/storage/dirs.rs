@@ -153,6 +153,17 @@ impl LogDirs {
         self.space.bytes_until_eviction(self.disk.as_ref(), dir, file_system.evictable_bytes(self, trash))
     }
 
+    /// Like [`Self::bytes_until_eviction`], without the space that the logs and the file system may preallocate.
+    pub fn appendable_bytes(&self, dir: usize, trash: &BrokerTrash) -> u64 {
+        /// A busy log preallocates less than the free space divided by this.
+        const PREALLOCATION_DIVISOR: u64 = 100;
+        let (path, bytes) = (&self.all[dir].0, self.bytes_until_eviction(dir, trash));
+        match self.disk.preallocates_speculatively(path) {
+            true => bytes / 2,
+            false => bytes.saturating_sub(self.disk.free_bytes(path).unwrap_or(0) / PREALLOCATION_DIVISOR),
+        }
+    }
+
     /// Serializes the naming of logs if case is ignored. Otherwise `Orders-0` and `orders-0` could both find the
     /// name free.
     pub fn lock_names(&self) -> Option<MutexGuard<'_, ()>> {

@@ -24,12 +24,6 @@ use crate::storage::pending_space::{SpaceSample, usable_bytes};
 
 /// Interval between measurements, and the backoff of a paused follower.
 pub const INTERVAL: Duration = Duration::from_secs(1);
-/// The space that a copy leaves above the eviction threshold, for other writes.
-const MARGIN_BYTES: u64 = 1 << 20;
-/// The indexes of a copy are estimated as its size divided by this.
-const INDEX_DIVISOR: u64 = 100;
-/// One append preallocates less than the free space divided by this.
-pub const PREALLOCATION_DIVISOR: u64 = 100;
 /// The default of `log.trash.min.free.bytes` is the disk size divided by this, up to a limit.
 const TRASH_FREE_DIVISOR: i64 = 10;
 /// Until the first metadata is applied, the threshold is unknown, and a quarter of the reserve is used.
@@ -355,11 +349,6 @@ fn classify(free: i64, reserve: i64, previous: SpaceLevel) -> SpaceLevel {
     } else {
         SpaceLevel::Enough
     }
-}
-
-/// Returns the disk space that a copy of `bytes` of batches needs.
-pub fn space_for_batches(bytes: u64) -> u64 {
-    bytes.saturating_add(bytes / INDEX_DIVISOR + MARGIN_BYTES)
 }
 
 #[cfg(test)]

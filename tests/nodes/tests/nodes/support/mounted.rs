@@ -66,6 +66,9 @@ impl Disk for MountedDisk {
     fn reclaimable_bytes(&self, path: &Path) -> u64 {
         self.disk(path).reclaimable_bytes(path)
     }
+    fn preallocates_speculatively(&self, dir: &Path) -> bool {
+        self.disk(dir).preallocates_speculatively(dir)
+    }
     fn total_bytes(&self, path: &Path) -> io::Result<u64> {
         self.disk(path).total_bytes(path)
     }

@@ -151,12 +151,7 @@ fn process_partition(
     needs_start_checkpoint: &mut bool,
 ) -> PartitionOutcome {
     let name = &position.partition.name;
-    let bytes = data.records.as_ref().map_or(0, |records| records.len());
     match ErrorCode::from_code(data.error_code) {
-        ErrorCode::None if throttle::restore_lacks_space(plane, position, bytes) => {
-            tracing::warn!(partition = %name, "a replica of restored records waits for free space above log.trash.min.free.bytes");
-            return PartitionOutcome::Failed;
-        }
         ErrorCode::None => {}
         ErrorCode::OffsetOutOfRange => return PartitionOutcome::OutOfRange,
         ErrorCode::NotLeaderOrFollower
@@ -188,6 +183,7 @@ fn process_partition(
     }
     state.discarded_at = is_paused.then(|| plane.options.clock.now());
     let start = state.log.as_ref().map(Log::start_offset);
+    let bytes = data.records.as_ref().map_or(0, |records| records.len());
     position.partition.traffic.add(TrafficCounter::ReplicationBytesIn, bytes);
     if let (Some(copy), Some(records)) = (&state.incoming, &data.records)
         && !state.settings.topic.cleanup.compact

@@ -80,17 +80,6 @@ pub(super) fn is_paused(plane: &PlaneState, partition: &Partition) -> bool {
         && !is_internal_topic(partition.name.topic.as_str())
 }
 
-/// Whether `bytes` of fetched records belong to a restore into a new topic, and would evict trash entries. Undoing one
-/// deletion must not make another one final.
-pub(super) fn restore_lacks_space(plane: &PlaneState, position: &FetchPosition, bytes: usize) -> bool {
-    if bytes == 0 || position.partition.peek().faults.copied_end <= Some(position.offset) {
-        return false;
-    }
-    let dir = position.partition.peek().dir;
-    plane.trash.dirs.iter().any(|trash| trash.has(|it| !it.is_held))
-        && disk_space::space_for_batches(bytes as u64) > plane.appendable_bytes(dir)
-}
-
 /// Charges the fetched bytes to the throttles.
 pub(super) fn record_fetched<'a>(
     plane: &PlaneState,

@@ -2,6 +2,8 @@
 //!
 //! This broker authorizes the user. It then queries the other brokers and the controller as itself.
 
+mod space;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,9 +15,9 @@ use metadata::Image;
 use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
 use private_rpc::diagnosis::{RestorableTopic, RestorePlan, TrashEntry, TrashListing, TrashQuery};
 use private_rpc::operations::{
-    AnyRequest, CheckCopySpace, CommitPurge, CommitRestore, CopyTrash, Done, ListLocalTrash, ListTrash,
-    OperationError, OperationResult, PlanTrashCopy, PrivateOperation, PurgeTrash, Rejection, RestoreRecords,
-    RestoreTopic, TrashCopyReport,
+    AnyRequest, CommitPurge, CommitRestore, CopyTrash, ListLocalTrash, ListTrash, OperationError,
+    OperationResult, PlanTrashCopy, PrivateOperation, PurgeTrash, Rejection, RestoreRecords, RestoreTopic,
+    TrashCopyReport,
 };
 use quorum::migration::KASTLE_BROKER_FEATURE;
 use tokio::time::{Instant, timeout};
@@ -37,9 +39,6 @@ const PURGE_WAIT: Duration = Duration::from_secs(10);
 const PURGE_POLL: Duration = Duration::from_millis(200);
 /// The verifications of one request. With more listings, it could exceed the client's timeout.
 const VERIFICATIONS_MAX: usize = 2;
-/// The time for a broker to measure its free space.
-const SPACE_TIMEOUT: Duration = Duration::from_secs(5);
-const ALLOW_SHORTAGE: &str = "If you allow it (--allow-missing), that replica waits for free space.";
 const TRASH_CHANGED: &str = "The topic's trash entries changed during their verification. Repeat this.";
 const REMOTE_UNREADABLE: &str = "The remote storage cannot be read. If the deleted topic was tiered, repeat this later under another name (--as) for its older records.";
 const COPY_MEANWHILE: &str =
@@ -85,12 +84,6 @@ impl BrokerHandler for PlanTrashCopy {
         let (cluster, query) = (Cluster::of(call), &self.query);
         let listing = cluster.list_for_plan(false, query).await?;
         Ok(cluster.plan(call.ctx, restore::plan_copy, listing, query).await?)
-    }
-}
-
-impl BrokerHandler for CheckCopySpace {
-    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<Done> {
-        Cluster::of(call).check_local_space(self.bytes).await
     }
 }
 
@@ -243,13 +236,15 @@ impl<'a> Cluster<'a> {
         // An entry that was corrupt at its last verification may have been repaired.
         let lenient = TrashQuery { allows_missing: true, ..query.clone() };
         let (mut verification, mut warning) = (TrashQuery::default(), None);
-        for round in 0.. {
+        let mut rounds = 0;
+        let lenient_plan = loop {
             let plan = self.plan(ctx, planner, listing.clone(), &lenient).await?;
             let needed = restore::verification_query(&self.context.published.get().image, &listing, &plan);
             if warning.is_some() || restore::is_covered(&needed, &verification) {
-                break;
+                break plan;
             }
-            if round == VERIFICATIONS_MAX {
+            rounds += 1;
+            if rounds > VERIFICATIONS_MAX {
                 return Err((ErrorCode::OperationNotAttempted, TRASH_CHANGED.to_owned()));
             }
             verification =
@@ -258,40 +253,22 @@ impl<'a> Cluster<'a> {
             let verified =
                 restore::check_verified(&listing, &verification, self.context.clock.agreed().presumed);
             warning = verified.map_err(|error| (error.code(), error.to_string()))?;
-        }
-        let mut plan = self.plan(ctx, planner, listing.clone(), query).await?;
-        plan.warnings.extend(warning);
-        if let Some(shortage) = Box::pin(self.find_shortage(&listing, &plan)).await {
-            if !query.allows_missing {
-                return Err((ErrorCode::PolicyViolation, format!("{shortage} {ALLOW_SHORTAGE}")));
+        };
+        match self.plan(ctx, planner, listing.clone(), query).await {
+            Ok(mut plan) => {
+                plan.warnings.extend(warning);
+                plan.warnings.extend(Box::pin(self.check_space(&listing, &plan, query)).await?);
+                Ok(plan)
             }
-            plan.warnings.push(shortage);
-        }
-        Ok(plan)
-    }
-
-    /// Describes a broker that would evict trash entries to replicate the restored records.
-    async fn find_shortage(&self, listing: &TrashListing, plan: &RestorePlan) -> Option<String> {
-        let versioned = self.context.published.get();
-        let image = &versioned.image;
-        let checks =
-            restore::replicated_bytes(image, listing, plan).into_iter().map(|(node, bytes)| async move {
-                let request = CheckCopySpace { query: TrashQuery::default(), bytes };
-                match node == self.context.node {
-                    true => timeout(SPACE_TIMEOUT, self.check_local_space(bytes)).await.ok(),
-                    false => self.call_broker(image, node, request, SPACE_TIMEOUT).await,
+            Err((code, message)) => {
+                // The same flag accepts a shortage of disk space, so the user has to learn of both.
+                let dry_run = TrashQuery { is_dry_run: true, ..query.clone() };
+                match Box::pin(self.check_space(&listing, &lenient_plan, &dry_run)).await {
+                    Ok(_) => Err((code, message)),
+                    Err((_, shortage)) => Err((code, format!("{message} {shortage}"))),
                 }
-            });
-        let mut errors = join_all(checks).await.into_iter().flatten().filter_map(Result::err);
-        errors.find(|it| it.code() == ErrorCode::PolicyViolation).map(|it| it.to_string())
-    }
-
-    async fn check_local_space(&self, bytes: i64) -> OperationResult<Done> {
-        let checked = self.broker.data.check_copy_space(bytes.unsigned_abs()).await;
-        checked.map(|()| Done {}).map_err(|error| {
-            let message = format!("Broker {} cannot store the copy: {error}.", self.context.node);
-            OperationError::Failed(ErrorCode::PolicyViolation, message)
-        })
+            }
+        }
     }
 
     /// Lists all entries with the name of the topic in `query`.
