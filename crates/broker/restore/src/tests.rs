@@ -1,5 +1,7 @@
 //! Tests for the plans, on three brokers with topic `t`.
 
+mod space;
+
 use metadata::{Image, MetadataDelta};
 use model::{Offset, Uuid};
 use private_rpc::diagnosis::{OffsetGap, RestorePlan, TrashEntry, TrashListing, TrashQuery};

@@ -61,6 +61,7 @@ mod tiered;
 mod timely_retention;
 mod transactions;
 mod trash_copies;
+mod trash_space;
 mod user_access;
 mod verification;
 mod vulnerabilities;

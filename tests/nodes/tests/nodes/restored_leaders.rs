@@ -5,6 +5,7 @@ use std::time::Duration;
 use disk::{Disk, OpenMode};
 use private_rpc::diagnosis::{RestorePlan, TrashQuery, fault_kind};
 use private_rpc::operations::{CommitRestore, DescribeNode, PurgeTrash, RestoreRecords, RestoreTopic};
+use wire::messages::ElectLeadersRequest;
 
 use crate::corrupt_entries::{POSITIONS, check_restored, check_served, segment_in_trash, start};
 use crate::restored_offsets::{delete, restore};
@@ -268,19 +269,77 @@ fn a_new_topic_gets_its_records_if_their_topic_has_left_the_source_meanwhile() {
 
 #[test]
 fn a_new_topic_whose_entry_is_shortened_after_its_verification_is_reported() {
-    for replicas in [vec![2], vec![2, 3]] {
+    for (replicas, base) in [(vec![2], 1), (vec![2, 3], 1), (vec![2, 3], 0)] {
         run(async {
             let cluster = start(&replicas).await;
             assert_eq!(delete_records(&cluster.client(2).await, "t", 2, 5_000).await, "low 2");
             let (plan, source) = plan_new_topic(&cluster).await;
-            let segment = segment_in_trash(&cluster, source, 1).await;
-            cluster.disk(source).flip(&segment, POSITIONS[3], 1).expect("it exists");
+            let segment = segment_in_trash(&cluster, source, base).await;
+            match base {
+                0 => cluster.disk(source).remove_file(&segment).expect("it exists"),
+                _ => cluster.disk(source).flip(&segment, POSITIONS[3], 1).expect("it exists"),
+            }
             commit(&cluster, plan).await;
-            check_served(&cluster, "u", 1).await;
+            check_served(&cluster, "u", base).await;
             assert!(is_reported(&cluster, source).await);
             cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn a_new_topic_that_is_deleted_before_it_got_its_records_returns_with_a_warning() {
+    run(async {
+        let mut cluster = start(&[2, 3]).await;
+        let client = cluster.client(1).await;
+        let (plan, source) = trim_and_plan(&cluster).await;
+        cluster.stop(source).await;
+        commit(&cluster, plan).await;
+        delete(&client, "u").await;
+        let query = TrashQuery { topic: "u".to_owned(), ..TrashQuery::default() };
+        let plan = client.invoke(RestoreTopic { query }).await.expect("the topic is restored");
+        assert!(plan.warnings.iter().any(|it| it.contains("may lack records")), "{plan:?}");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_new_topic_from_a_whole_log_that_has_lost_a_segment_is_reported() {
+    for base in [0, 1] {
+        run(async {
+            let cluster = start(&[2]).await;
+            let client = cluster.client(1).await;
+            reassign(&client, "t", &[3]).await;
+            wait_for_isr(&client, "t", "3 [3]").await;
+            let segment = segment_in_trash(&cluster, 2, base).await;
+            let (plan, source) = plan_new_topic(&cluster).await;
+            cluster.disk(source).remove_file(&segment).expect("it exists");
+            commit(&cluster, plan).await;
+            assert!(is_reported(&cluster, source).await);
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn a_gap_in_an_earlier_entry_of_a_new_topic_is_reported_under_its_next_leader_too() {
+    run(async {
+        let cluster = start(&[2, 3]).await;
+        let client = cluster.client(2).await;
+        assert_eq!(delete_records(&client, "t", 2, 5_000).await, "low 2");
+        let segments = [segment_in_trash(&cluster, 2, 1).await, segment_in_trash(&cluster, 3, 1).await];
+        let (plan, source) = trim_and_plan(&cluster).await;
+        let (segment, other) = if source == 2 { (&segments[0], 3) } else { (&segments[1], 2) };
+        cluster.disk(source).remove_file(segment).expect("it exists");
+        commit(&cluster, plan).await;
+        wait_for_isr(&client, "u", &format!("{source} [2, 3]")).await;
+        assert!(is_reported(&cluster, source).await);
+        reassign(&client, "u", &[other, source]).await;
+        client.send(2, ElectLeadersRequest::default().with_topic_partitions(None)).await;
+        wait_for_isr(&client, "u", &format!("{other} [2, 3]")).await;
+        assert!(is_reported(&cluster, source).await);
+        cluster.stop_all().await;
+    });
 }
 
 /// Whether `broker` reports that `u` lacks restored records.

@@ -30,7 +30,7 @@ pub struct TopicArguments {
     /// Select the topic with this ID, if several had the name. `kastle trash list` shows the IDs.
     #[arg(long, value_name = "ID", value_parser = parse_topic_id, allow_hyphen_values = true)]
     topic_id: Option<TopicId>,
-    /// Restore the topic even if some partitions have no copy on any broker, or lack remote segments.
+    /// Restore the topic even if some partitions have no copy on any broker or lack remote segments, or if a broker lacks disk space.
     #[arg(long)]
     allow_missing: bool,
     #[command(flatten)]
@@ -47,7 +47,7 @@ pub struct RecordsArguments {
     /// Restore the records into this new topic. If they cannot return in place, the default is TOPIC-restored.
     #[arg(long = "as", value_name = "NEW", value_parser = parse_name)]
     new_name: Option<String>,
-    /// Accept a damaged copy or, without a Kastle controller, omit missing partitions and transactions in doubt.
+    /// Accept a damaged copy or a shortage of disk space or, without a Kastle controller, omit missing partitions and transactions in doubt.
     #[arg(long)]
     allow_missing: bool,
     #[command(flatten)]

@@ -81,6 +81,14 @@ impl RestoreSource {
             entry,
         })
     }
+
+    /// Whether `log` is a copy of entries that have lost a segment. Blocks on the file system.
+    pub(super) fn is_incomplete_copy(&self, plane: &PlaneState, log: &Log) -> bool {
+        // The first segment may be that of an earlier entry.
+        let lacks_start = self.entry.reason.cause.advances_start() && log.start_offset() > self.start;
+        lacks_start
+            || (!self.continues_topic && plane.trash.dirs[self.dir].is_damaged_from(self.start, &self.entry))
+    }
 }
 
 /// Returns the directory of the log from which `entry` was removed, which may be among the partition's `entries` itself.

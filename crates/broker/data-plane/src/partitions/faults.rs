@@ -44,8 +44,10 @@ pub struct FaultState {
     /// Whether it is the only replica, and the log that it last served is missing.
     pub is_superseded: bool,
     /// Whether a restored log lacks records, because the broker had no trash entry or a damaged one. Following a leader
-    /// clears it.
+    /// with another source clears it.
     pub lacks_restored_records: bool,
+    /// Whether the partition is a copy of trash entries, which has only one source.
+    pub is_trash_copy: bool,
     /// Whether its trash entry cannot be restored yet, as for lack of disk space.
     pub awaits_restore_retry: bool,
     /// Some offsets from which records were fetched, each with the time of its first fetch or its last repetition.

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 
 use disk::OpenMode;
-use model::{LeaderEpoch, Offset, TopicId, TopicPartition};
+use model::{LeaderEpoch, Offset, TopicId, TopicPartition, TrashCause};
 
 use super::remove::{self, Clearance};
 use super::segments::link_segment;
-use super::{Entry, LogTrash, Trash, temporary};
+use super::{Entry, LogTrash, MutexGuard, Trash, temporary};
 use crate::dirs::log_dir::{self, TRASH_ENTRY_FILE};
 use crate::error::LogError;
 use crate::log_end::LogEnd;
@@ -133,9 +133,10 @@ impl Trash {
         segments.retain(|base, _| shared.is_none_or(|(shared, _)| shared != *base));
         let end =
             segments.last_key_value().map(|(base, dir)| LogEnd::of_segment(disk, dir, *base)).transpose()?;
-        // A segment that the log may still append to, or whose end the restore changes, needs disk space of its own.
+        // A segment that its log may append to again, or whose end the restore changes, needs disk space of its own.
         let copied = match shared {
             Some((base, live)) if end.is_none_or(|end| end <= base) => Some((base, live.to_owned())),
+            _ if entry.reason.cause == TrashCause::TopicDeleted => segments.pop_last(),
             _ if entry.is_part() && end != Some(entry.end) => segments.pop_last(),
             _ => None,
         };
@@ -144,6 +145,17 @@ impl Trash {
             self.copy_batches(&dir, base..entry.end, new, to)?;
         }
         disk.sync_dir(to)
+    }
+
+    /// Fails if writing `bytes` would evict entries. No other restore counts on that space until the guard is dropped.
+    pub(crate) fn reserve(&self, bytes: u64, new: &NewLog<'_>) -> io::Result<MutexGuard<'_, ()>> {
+        let guard = self.copying.lock().unwrap_or_else(PoisonError::into_inner);
+        if bytes > (new.free_bytes)() {
+            let message =
+                format!("the copy needs {bytes} bytes of free space above log.trash.min.free.bytes");
+            return Err(io::Error::new(io::ErrorKind::StorageFull, message));
+        }
+        Ok(guard)
     }
 
     /// Copies the batches with `offsets` from the segment in `dir` that starts with them, unless that would evict entries.
@@ -167,11 +179,7 @@ impl Trash {
                 break;
             }
         }
-        let _copying = self.copying.lock().unwrap_or_else(PoisonError::into_inner);
-        if len > (new.free_bytes)() {
-            let message = format!("the copy needs {len} bytes of free space above log.trash.min.free.bytes");
-            return Err(io::Error::new(io::ErrorKind::StorageFull, message));
-        }
+        let _reserved = self.reserve(len, new)?;
         disk::copy_range(disk, &dir.join(&segment), 0..len, &to.join(&segment))?;
         let from = dir.join(&snapshot);
         if disk.exists(&from)? {

@@ -2,6 +2,8 @@
 //!
 //! This broker authorizes the user. It then queries the other brokers and the controller as itself.
 
+mod space;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,9 +15,9 @@ use metadata::Image;
 use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
 use private_rpc::diagnosis::{RestorableTopic, RestorePlan, TrashEntry, TrashListing, TrashQuery};
 use private_rpc::operations::{
-    AcceptLoss, AnyRequest, CheckCopySpace, CommitPurge, CommitRestore, CopyTrash, Done, ListLocalTrash,
-    ListTrash, OperationError, OperationResult, PlanTrashCopy, PrivateOperation, PurgeTrash, Rejection,
-    RestoreRecords, RestoreTopic, TrashCopyReport,
+    AcceptLoss, AnyRequest, CommitPurge, CommitRestore, CopyTrash, ListLocalTrash, ListTrash, OperationError,
+    OperationResult, PlanTrashCopy, PrivateOperation, PurgeTrash, Rejection, RestoreRecords, RestoreTopic,
+    TrashCopyReport,
 };
 use quorum::migration::KASTLE_BROKER_FEATURE;
 use tokio::time::{Instant, timeout};
@@ -84,16 +86,6 @@ impl BrokerHandler for PlanTrashCopy {
         let (cluster, query) = (Cluster::of(call), &self.query);
         let listing = cluster.list_for_plan(false, query).await?;
         Ok(cluster.plan(call.ctx, restore::plan_copy, listing, query).await?)
-    }
-}
-
-impl BrokerHandler for CheckCopySpace {
-    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<Done> {
-        let checked = call.broker.data.check_copy_space(self.bytes.unsigned_abs()).await;
-        checked.map(|()| Done {}).map_err(|error| {
-            let message = format!("Broker {} cannot store the copy: {error}.", call.context.node);
-            OperationError::Failed(ErrorCode::PolicyViolation, message)
-        })
     }
 }
 
@@ -257,13 +249,15 @@ impl<'a> Cluster<'a> {
         // An entry that was corrupt at its last verification may have been repaired.
         let lenient = TrashQuery { allows_missing: true, ..query.clone() };
         let (mut verification, mut warning) = (TrashQuery::default(), None);
-        for round in 0.. {
+        let mut rounds = 0;
+        let lenient_plan = loop {
             let plan = self.plan(ctx, planner, listing.clone(), &lenient).await?;
             let needed = restore::verification_query(&self.context.published.get().image, &listing, &plan);
             if warning.is_some() || restore::is_covered(&needed, &verification) {
-                break;
+                break plan;
             }
-            if round == VERIFICATIONS_MAX {
+            rounds += 1;
+            if rounds > VERIFICATIONS_MAX {
                 return Err((ErrorCode::OperationNotAttempted, TRASH_CHANGED.to_owned()));
             }
             verification =
@@ -272,10 +266,22 @@ impl<'a> Cluster<'a> {
             let verified =
                 restore::check_verified(&listing, &verification, self.context.clock.agreed().presumed);
             warning = verified.map_err(|error| (error.code(), error.to_string()))?;
+        };
+        match self.plan(ctx, planner, listing.clone(), query).await {
+            Ok(mut plan) => {
+                plan.warnings.extend(warning);
+                plan.warnings.extend(Box::pin(self.check_space(&listing, &plan, query)).await?);
+                Ok(plan)
+            }
+            Err((code, message)) => {
+                // The same flag accepts a shortage of disk space, so the user has to learn of both.
+                let dry_run = TrashQuery { is_dry_run: true, ..query.clone() };
+                match Box::pin(self.check_space(&listing, &lenient_plan, &dry_run)).await {
+                    Ok(_) => Err((code, message)),
+                    Err((_, shortage)) => Err((code, format!("{message} {shortage}"))),
+                }
+            }
         }
-        let mut plan = self.plan(ctx, planner, listing, query).await?;
-        plan.warnings.extend(warning);
-        Ok(plan)
     }
 
     /// Lists all entries with the name of the topic in `query`.
@@ -411,12 +417,23 @@ impl<'a> Cluster<'a> {
         query: &TrashQuery,
     ) -> Result<Vec<TrashEntry>, ErrorCode> {
         let request = ListLocalTrash { query: query.clone() };
+        let result = self.call_broker(image, node, request, LIST_TIMEOUT).await;
+        result.ok_or(ErrorCode::NetworkException)?.map_err(|error| error.code())
+    }
+
+    /// Returns `None` if the broker does not respond within `limit`.
+    async fn call_broker<O: PrivateOperation>(
+        &self,
+        image: &Image,
+        node: NodeId,
+        request: O,
+        limit: Duration,
+    ) -> Option<OperationResult<O::Response>> {
         let sending = async {
             let connection = self.broker.query_connections.connection(image, node).await.ok()?;
-            call_node(&connection, ListenerKind::Broker, request, LIST_TIMEOUT).await.ok()
+            call_node(&connection, ListenerKind::Broker, request, limit).await.ok()
         };
-        let reply = timeout(LIST_TIMEOUT, sending).await.ok().flatten().ok_or(ErrorCode::NetworkException)?;
-        reply.result.map_err(|error| error.code())
+        Some(timeout(limit, sending).await.ok()??.result)
     }
 
     /// Checks that the active controller has a trash, with a restore of no partitions. Its registration may be missing

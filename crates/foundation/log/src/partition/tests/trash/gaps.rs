@@ -19,7 +19,7 @@ use crate::testing::erase;
 use crate::trash::{EntryReader, LogTrash, Trash};
 
 /// Opens a log whose segment 2 was compacted to `len` bytes.
-fn open_compacted(len: u64) -> (Log, Arc<Trash>) {
+pub(super) fn open_compacted(len: u64) -> (Log, Arc<Trash>) {
     let disk = write_log(|disk| {
         disk.open(&path(2, ".log"), OpenMode::ReadWrite).and_then(|it| it.truncate(len)).expect("no fault");
     });
@@ -30,7 +30,7 @@ fn open_compacted(len: u64) -> (Log, Arc<Trash>) {
     (Log::open_with(Arc::new(disk), DIR.into(), options(150), params, own).expect("no fault").0, trash)
 }
 
-fn delete_below(log: &mut Log, starts: &[i64]) {
+pub(super) fn delete_below(log: &mut Log, starts: &[i64]) {
     for start in starts {
         log.advance_start_offset(Offset::new(*start), &because(TrashCause::RecordsDeleted))
             .expect("no fault");
@@ -125,6 +125,25 @@ fn an_entry_that_a_full_disk_evicts_does_not_return_after_a_power_loss() {
         evictions += usize::from(is_evicted);
     }
     assert!((1..60).contains(&evictions), "the disk fills up at each step");
+}
+
+#[test]
+fn a_segment_stays_in_the_log_if_a_full_disk_can_neither_add_it_to_its_entry_nor_evict_that() {
+    let mut failures = 0;
+    for steps in 0..20 {
+        let disk = write_log(|_| ());
+        let (mut log, trash) = open_at(&disk, 0).expect("no fault");
+        delete_below(&mut log, &[3]);
+        disk.set_capacity(Some(disk.used_bytes()));
+        disk.fail_after(steps);
+        failures +=
+            usize::from(log.advance_start_offset(Offset::new(4), &erase()).is_err_and(|it| it.is_full()));
+        assert!(
+            trash.take_unwritten().is_empty() || !trash.has(|_| true),
+            "{steps}: an evicted entry is listed"
+        );
+    }
+    assert!(failures > 0, "the eviction fails at some step");
 }
 
 #[test]
