@@ -161,7 +161,7 @@ mod tests {
     use std::path::{Path, PathBuf};
 
     use disk::{MemDisk, write_atomically};
-    use model::{NodeId, Timestamp};
+    use model::NodeId;
     use zookeeper::{Severity, Znode, ZnodeTree};
 
     use super::DeadBrokers;
@@ -187,7 +187,7 @@ mod tests {
             let text = format!("broker.id={id}\nlisteners=PLAINTEXT://127.0.0.1:909{id}");
             write_atomically(&disk, Path::new(&format!("/{id}")), text.as_bytes()).expect("memory");
         }
-        let source = ZooKeeperSource { tree: &tree, connect: "z", hostname: "h", now: Timestamp::new(1) };
+        let source = ZooKeeperSource::for_test(&tree);
         let mut survey =
             survey_zookeeper(&disk, &source, &["/1", "/2"].map(PathBuf::from)).expect("a cluster");
         let dead = DeadBrokers { ids: dead.iter().copied().map(NodeId::new).collect(), accepts_data_loss };

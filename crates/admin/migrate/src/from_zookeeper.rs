@@ -42,6 +42,22 @@ pub struct ZooKeeperSource<'a> {
     pub hostname: &'a str,
     /// The current time.
     pub now: Timestamp,
+    /// Whether a controller could listen on a host and port: [`is_port_free`] on a real machine.
+    pub is_port_free: fn(&str, u16) -> bool,
+}
+
+#[cfg(test)]
+impl<'a> ZooKeeperSource<'a> {
+    /// Returns a source that does not depend on this machine's clock or ports.
+    pub(crate) fn for_test(tree: &'a ZnodeTree) -> Self {
+        Self {
+            tree,
+            connect: "z:2181",
+            hostname: "127.0.0.1",
+            now: Timestamp::new(1),
+            is_port_free: |_, _| true,
+        }
+    }
 }
 
 /// Imports the cluster. [`crate::DeadBrokers::check`] reports the brokers that are missing from `nodes`.
@@ -122,7 +138,7 @@ fn file_changes(
     };
     let upgraded: Vec<_> = nodes.iter().map(upgrade).collect();
     let named: Vec<NodeWithId<'_>> = upgraded.iter().map(|(id, node, _)| (*id, node)).collect();
-    let endpoints = roles::endpoint(&named, source.hostname, is_port_free)?;
+    let endpoints = roles::endpoint(&named, source.hostname, source.is_port_free)?;
     let all = upgraded.iter().map(|(id, node, changes)| {
         (*id, distinct(roles::changes(*id, node, &endpoints).into_iter().chain(changes.iter().cloned())))
     });
@@ -253,7 +269,7 @@ fn without_leader(record: MetadataRecord) -> MetadataRecord {
 }
 
 /// Whether the port is free. Also `true` for a remote host, where that cannot be checked.
-fn is_port_free(host: &str, port: u16) -> bool {
+pub fn is_port_free(host: &str, port: u16) -> bool {
     let host = if host.is_empty() { "0.0.0.0" } else { host };
     match TcpListener::bind((host, port)) {
         Ok(_) => true,

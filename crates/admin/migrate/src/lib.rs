@@ -57,8 +57,8 @@ pub use deletions::started::{check_settings_applied, prepare_held_start};
 pub use deletions::{DeletionSurvey, DueDeletion, confirm_deletions};
 pub use finalize::Finalization;
 pub use from_zookeeper::{
-    LISTENER_KEYS, ZooKeeperSource, ZooKeeperSurvey, import_zookeeper, running_brokers, secrets,
-    still_running, survey_zookeeper,
+    LISTENER_KEYS, ZooKeeperSource, ZooKeeperSurvey, import_zookeeper, is_port_free, running_brokers,
+    secrets, still_running, survey_zookeeper,
 };
 pub use import::{ClusterImport, ImportError};
 pub use journal::{LiveStage, MigrationJournal, MigrationStage, SourceMode};

@@ -118,12 +118,14 @@ impl Cluster {
 
     fn prepare(&self) -> OfflineMigration {
         let nodes = read_nodes(&self.disk, &FILES.map(PathBuf::from), &mut random_id).expect("readable");
-        OfflineMigration::prepare_zookeeper(nodes, &source(&self.tree())).expect("a valid cluster")
+        OfflineMigration::prepare_zookeeper(nodes, &ZooKeeperSource::for_test(&self.tree()))
+            .expect("a valid cluster")
     }
 
     /// Prepares the migration of one node, with an import that was created on `importer`.
     fn adopt(&self, node: usize, importer: &MemDisk) -> OfflineMigration {
-        let survey = import_zookeeper(importer, &source(&self.tree()), &FILES.map(PathBuf::from));
+        let survey =
+            import_zookeeper(importer, &ZooKeeperSource::for_test(&self.tree()), &FILES.map(PathBuf::from));
         let (imports, files) = (vec![survey.expect("a valid cluster").import], [FILES[node - 1].into()]);
         OfflineMigration::prepare_from_imports(&self.disk, imports, &files, &mut random_id).expect("readable")
     }
@@ -142,10 +144,6 @@ impl Cluster {
         migration.execute(&self.disk, &mut |_| {}).unwrap_or_else(|_| panic!("{:?}", migration.findings));
         migration.import.image.topic("t").expect("it is imported").id
     }
-}
-
-fn source(tree: &ZnodeTree) -> ZooKeeperSource<'_> {
-    ZooKeeperSource { tree, connect: "z:2181", hostname: "127.0.0.1", now: Timestamp::new(1) }
 }
 
 /// Checks that the most severe finding about `t` has this severity and contains `part`.
@@ -270,7 +268,11 @@ fn in_sync_log_with_another_id_blocks_until_the_operator_decides() {
         let cluster = Cluster { znode_id, ..Cluster::new("1,2") };
         cluster.set_id(2, OTHER_ID);
         check(&cluster.prepare(), Severity::Blocker, "| xargs rm; if they belong to a deleted topic");
-        let survey = survey_zookeeper(&cluster.disk, &source(&cluster.tree()), &FILES.map(PathBuf::from));
+        let survey = survey_zookeeper(
+            &cluster.disk,
+            &ZooKeeperSource::for_test(&cluster.tree()),
+            &FILES.map(PathBuf::from),
+        );
         let findings = survey.expect("a valid cluster").findings;
         assert!(
             findings[0].remedy.contains("KAFKA-14190"),

@@ -133,9 +133,7 @@ fn migrate_kraft(disk: &MemDisk) -> Result<(), OfflineMigrationError> {
 
 fn migrate_zookeeper(disk: &MemDisk) -> Result<(), OfflineMigrationError> {
     let nodes = read_nodes(disk, &FILES.map(PathBuf::from), &mut || Uuid::from_u128(1_000))?;
-    let source =
-        ZooKeeperSource { tree: &tree(), connect: "z:2181", hostname: "127.0.0.1", now: Timestamp::new(1) };
-    let migration = OfflineMigration::prepare_zookeeper(nodes, &source)?;
+    let migration = OfflineMigration::prepare_zookeeper(nodes, &ZooKeeperSource::for_test(&tree()))?;
     let subjects: Vec<&str> = migration.findings.iter().map(|finding| finding.subject.as_str()).collect();
     assert_eq!(subjects, ["voters"], "the only finding is that two voters tolerate no failure");
     migration.execute(disk, &mut |_| {})

@@ -1,8 +1,8 @@
 //! The ZooKeeper-specific parts of a migration.
 
 use ::zookeeper::{FenceOutcome, ZnodeTree, check_fence, fence, unfence};
-use migrate::ZooKeeperSource;
 use migrate::running::location::{ZooKeeperLocation, on_ensemble};
+use migrate::{ZooKeeperSource, is_port_free};
 use net::{Clock, SystemClock};
 use serde_json::json;
 
@@ -17,7 +17,13 @@ pub fn source<'a>(
     location: &'a ZooKeeperLocation,
     hostname: &'a str,
 ) -> ZooKeeperSource<'a> {
-    ZooKeeperSource { tree, connect: &location.connect, hostname, now: SystemClock::new().wall() }
+    ZooKeeperSource {
+        tree,
+        connect: &location.connect,
+        hostname,
+        now: SystemClock::new().wall(),
+        is_port_free,
+    }
 }
 
 /// Fails if the fence would be refused after the nodes are converted.
