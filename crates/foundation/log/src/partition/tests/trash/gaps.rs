@@ -134,8 +134,13 @@ fn a_segment_stays_in_the_log_if_a_full_disk_can_neither_add_it_to_its_entry_nor
         delete_below(&mut log, &[3]);
         disk.set_capacity(Some(disk.used_bytes()));
         disk.fail_after(steps);
-        failures +=
-            usize::from(log.advance_start_offset(Offset::new(4), &erase()).is_err_and(|it| it.is_full()));
+        let segments =
+            || disk.files().into_iter().filter(|(path, _)| path.ends_with(file_name(Offset::new(2), ".log")));
+        let live = segments().find(|(path, _)| path.starts_with(DIR)).expect("offset 3 is in the log");
+        if log.advance_start_offset(Offset::new(4), &erase()).is_err_and(|it| it.is_full()) {
+            failures += 1;
+            assert!(segments().any(|segment| segment == live), "{steps}: the segment left the log");
+        }
         assert!(
             trash.take_unwritten().is_empty() || !trash.has(|_| true),
             "{steps}: an evicted entry is listed"
