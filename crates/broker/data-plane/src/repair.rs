@@ -68,6 +68,9 @@ impl RepairTask {
         let previous = partition.peek().repair.describe();
         let query = Sources::query(plane, &self.connections, partition.key, Some(plane.options.node));
         let mut sources = plane.stop.run_until_cancelled(query).await??;
+        if partition.peek().repair.has_accepted_loss() {
+            sources.omit_abandoned();
+        }
         self.rejected.retain(|it| it.at.elapsed() < REJECTION_BACKOFF);
         let mut first_reason = None;
         while let Some(segment) = next {
@@ -100,9 +103,11 @@ impl RepairTask {
         let (key, offsets, mut is_verified) = (local.partition.key, segment.state.offsets.clone(), false);
         for _ in 0..STEPS_MAX {
             let plan = self.choose(key, &segment, sources);
-            // The file may be back, or have more damage. A waiting repair checks that only if it reads nothing.
-            if !is_verified && (plan.is_ok() || segment.is_missing) {
+            // The file may be back, or have more damage.
+            if !is_verified && (plan.is_ok() || segment.may_have_returned) {
                 local.verify(offsets.start).await?;
+                let now = local.plane.options.clock.now();
+                local.partition.peek().repair.progress().verified_at.insert(offsets.start, now);
                 is_verified = true;
             } else {
                 let plan =

@@ -40,6 +40,8 @@ pub const SWAP_SUFFIX: &str = ".swap";
 
 /// The amount of recently written data at the end of a segment that is assumed to be in the page cache.
 const RECENT_BYTES: u32 = 8 << 20;
+/// The data after a miss of the page cache that a read and the kernel's readahead may load.
+const READAHEAD_BYTES_MAX: u32 = 64 << 20;
 
 /// A log segment.
 #[derive(Clone)]
@@ -58,8 +60,8 @@ pub struct LogSegment {
     offsets: SparseIndex<OffsetEntry>,
     times: SparseIndex<TimeEntry>,
     bytes_since_entry: u32,
-    /// The size of the file before this process wrote to it.
-    initial_size: u32,
+    /// The end of the bytes that may have come from the disk: an earlier process wrote them, or they left the page cache.
+    loaded_end: u32,
     /// The part of those bytes whose offset order has been verified.
     verified_range: Range<u32>,
     indexes_loaded: bool,
@@ -140,7 +142,7 @@ impl LogSegment {
             offsets: SparseIndex::default(),
             times: SparseIndex::default(),
             bytes_since_entry: 0,
-            initial_size: size,
+            loaded_end: size,
             verified_range: 0..0,
             indexes_loaded: size == 0,
             has_gaps: false,
@@ -193,8 +195,7 @@ impl LogSegment {
         let mode = if self.size > 0 { OpenMode::WriteExisting } else { OpenMode::ReadWrite };
         match self.file.get(disk.open_files(), || disk.open(&self.path(dir), mode)) {
             Err(error)
-                if error.kind() == io::ErrorKind::NotFound
-                    && self.damage.iter().any(|it| it.span == (0..self.size)) =>
+                if !disk::is_temporary(&error) && self.damage.iter().any(|it| it.span == (0..self.size)) =>
             {
                 Ok(Arc::new(MissingFile))
             }
@@ -248,32 +249,38 @@ impl LogSegment {
         Ok(())
     }
 
-    /// Whether both ends of a read of `bytes_max` bytes from `offset` can be looked up without disk access,
-    /// estimated from samples.
-    pub fn is_cached(&self, disk: &dyn Disk, dir: &Path, offset: Offset, bytes_max: usize) -> bool {
+    /// Whether a read of `bytes_max` bytes from `offset` has been in the page cache since this process wrote it, estimated
+    /// from both its ends. Any other reader may have loaded the rest without a check.
+    pub fn is_cached(&mut self, disk: &dyn Disk, dir: &Path, offset: Offset, bytes_max: usize) -> bool {
         if !self.indexes_loaded {
             return false;
         }
         let entry = self.floor_by_offset(offset);
         let position = entry.map_or(0, |entry| entry.position);
+        if self.recent_writes.position_of(offset).unwrap_or(position) < self.loaded_end {
+            return false;
+        }
         if entry == self.last_offset_entry() {
-            // Loading the index brings older batches here into the page cache, but checks no CRC. A cold read does.
-            return position >= self.initial_size || self.recent_writes.position_of(offset).is_some();
+            return true;
         }
         let is_cached = |position: u32| {
-            let is_recent = position >= self.initial_size && self.size - position <= RECENT_BYTES;
+            let is_recent = self.size - position <= RECENT_BYTES;
             is_recent || self.file(disk, dir).is_ok_and(|file| file.is_cached(u64::from(position), 1))
         };
         // The read starts at the next index entry at the latest. Its end needs no lookup if it is the segment's.
         let start = self.ceiling_by_position(position + 1).map_or(position, |entry| entry.position);
         let end = u32::try_from(bytes_max).ok().and_then(|bytes| start.checked_add(bytes));
-        is_cached(position) && end.filter(|&end| end < self.size).is_none_or(is_cached)
+        let is_hit = is_cached(position) && end.filter(|&end| end < self.size).is_none_or(is_cached);
+        if !is_hit {
+            self.loaded_end = self.size.min(position + READAHEAD_BYTES_MAX);
+        }
+        is_hit
     }
 
     /// Returns the first position in `begin..end` whose offset order is not yet verified, if any.
     pub fn first_unverified_position(&self, begin: u32, end: u32) -> Option<u32> {
         let Range { start, end: verified_end } = self.verified_range;
-        if begin >= self.initial_size || (start <= begin && end <= verified_end) {
+        if begin >= self.loaded_end || (start <= begin && end <= verified_end) {
             return None;
         }
         Some(if (start..=verified_end).contains(&begin) { verified_end } else { begin })
@@ -368,7 +375,7 @@ impl LogSegment {
 
     /// Removes the index entries at or after `position`, before the segment is truncated or rescanned.
     pub fn truncate_indexes(&mut self, position: u32) {
-        self.initial_size = self.initial_size.min(position);
+        self.loaded_end = self.loaded_end.min(position);
         self.recent_writes = RecentWrites::default();
         self.verified_range = 0..0;
         self.offsets.truncate(|entry| entry.position < position);

@@ -6,6 +6,7 @@
 //!
 //! If only the digest differs, the leader epoch cache locates a changed epoch. Otherwise all that it covers is damaged.
 
+pub(crate) mod aborts;
 pub(crate) mod reader;
 
 use std::io;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 
 use disk::{Disk, OpenMode};
 use model::Offset;
-use records::batch::BatchHeader;
+use records::batch::{BatchHeader, EndMarker};
 
 use crate::damage::{Damage, DamageCause, Gap, MissingFile};
 use crate::epochs::LeaderEpochCache;
@@ -23,6 +24,7 @@ use crate::error::LogError;
 use crate::index::{OffsetEntry, SparseIndex};
 use crate::segment::{FileBatch, INDEX_SUFFIX, LOG_SUFFIX, SegmentId, file_name};
 use crate::summary::{Digest, SegmentSummary, SummaryCheck};
+use aborts::AbortMarkers;
 use reader::BlockReader;
 
 /// Further damage in a segment extends its last range, which bounds the manifest and the number of fetches.
@@ -74,7 +76,8 @@ pub struct Verifier {
     reader: Option<BlockReader>,
     /// Loaded by the first search.
     index: Option<SparseIndex<OffsetEntry>>,
-    is_missing: bool,
+    /// Set if the file cannot be opened.
+    open_failure: Option<DamageCause>,
     is_done: bool,
     position: u32,
     /// Whether `position` is not known to be the start of a batch.
@@ -88,6 +91,7 @@ pub struct Verifier {
     other_epochs: Vec<Damage>,
     pub(crate) damage: Vec<Damage>,
     pub(crate) undecided: Option<Gap>,
+    pub(crate) aborts: AbortMarkers,
 }
 
 impl SegmentView {
@@ -104,7 +108,7 @@ impl Verifier {
             options,
             reader: None,
             index: None,
-            is_missing: false,
+            open_failure: None,
             is_done: false,
             position: 0,
             is_searching: false,
@@ -113,6 +117,7 @@ impl Verifier {
             other_epochs: Vec::new(),
             damage: Vec::new(),
             undecided: None,
+            aborts: AbortMarkers::default(),
         }
     }
 
@@ -189,7 +194,11 @@ impl Verifier {
         };
         let file = match opened {
             Err(error) if error.kind() == io::ErrorKind::NotFound && disk.exists(&self.view.dir)? => {
-                self.is_missing = true;
+                self.open_failure = Some(DamageCause::Missing);
+                Arc::new(MissingFile)
+            }
+            Err(error) if !disk::is_temporary(&error) && disk.list(&self.view.dir).is_ok() => {
+                self.open_failure = Some(DamageCause::Unreadable);
                 Arc::new(MissingFile)
             }
             opened => opened?,
@@ -203,6 +212,7 @@ impl Verifier {
         let follows_damage = position > self.intact_end();
         let Some(batch) = reader.batch(position) else { return self.skip_bad_batch(reader) };
         let (header, first) = (batch.header, if follows_damage { batch.first_offset() } else { next });
+        self.aborts.push(&header, EndMarker::read(&batch));
         let batch = FileBatch { position, header };
         self.position = batch.end();
         if !self.can_follow(&header, next, follows_damage) || (follows_damage && first <= next) {
@@ -360,8 +370,10 @@ impl Verifier {
             let is_lost = self.options.forbids_gaps && self.check.covered_end().max(next) < end;
             return is_lost.then_some(Damage { cause: DamageCause::Missing, ..tail });
         }
+        if let Some(cause) = self.open_failure {
+            return Some(Damage { cause, ..tail });
+        }
         Some(match self.last {
-            _ if self.is_missing => Damage { cause: DamageCause::Missing, ..tail },
             // Excess bytes have no offsets of their own.
             Some((last, first)) if next == end => self.corrupt(first..end, last.position..size),
             _ if reader.len < size => Damage { cause: DamageCause::Truncated, ..tail },

@@ -13,7 +13,7 @@ use wire::messages::{WireUuid, from_wire_uuid};
 
 use crate::support::content::{KeyValue, RecordWriter, latest_values, read_committed};
 use crate::support::records::{
-    configure, create_on, delete_records, leader, leader_and_isr, reassign, wait_for_isr,
+    configure, create_on, delete_records, fetch, leader, leader_and_isr, reassign, wait_for_isr,
 };
 use crate::support::{Cluster, run, trash};
 use crate::tiered::TIERED;
@@ -212,6 +212,22 @@ fn an_accepted_loss_keeps_every_record_that_a_replica_has() {
         site.committed.remove(&5);
         site.check_records(2).await;
         assert_eq!(site.batches(2), site.batches(3));
+    });
+}
+
+#[test]
+fn a_replica_that_is_being_removed_counts_as_a_copy_until_a_user_accepts_the_loss() {
+    run(async {
+        let mut site = Site::start(&[2, 3], &[]).await;
+        site.cluster.stop(3).await;
+        site.damage(&[(2, 5)]).await;
+        let client = site.cluster.client(2).await;
+        reassign(&client, "t", &[2]).await;
+        settle().await;
+        assert!(fetch(&client, site.id, 5, 0).await.starts_with("KAFKA_STORAGE_ERROR"));
+        assert_eq!(site.accept(false).await, Ok(vec![(5, 6)]));
+        site.committed.remove(&5);
+        site.check_records(2).await;
     });
 }
 

@@ -1,6 +1,7 @@
 //! Brokers find damage and differences between replicas, with and without a command.
 
 mod gaps;
+mod reads;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -27,6 +27,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 const AGREED_WAIT: Duration = Duration::from_secs(60);
 /// The wait for an unavailable replica, if compaction may have left the gap and no replica can confirm that.
 const COMPACTED_WAIT: Duration = Duration::from_secs(300);
+/// The wait for an unavailable replica that a user is removing. Its broker may only be restarting.
+const REMOVED_WAIT: Duration = Duration::from_secs(1_800);
 
 /// The result of comparing a gap with another replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +101,7 @@ fn decide(findings: &[PeerFinding], is_compacted: bool, waited: Duration) -> Opt
 }
 
 /// Records the oldest segments that were missing at startup as damage if another replica has their offsets, and allows
-/// uploads if none has.
+/// reads and uploads if none has.
 pub(super) async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &Arc<Partition>) {
     let gap = partition.peek().log.as_ref().map(|log| log.recorded_start_offset()..log.start_offset());
     let Some(gap) = gap.filter(|it| !it.is_empty()) else { return };
@@ -110,10 +112,11 @@ pub(super) async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &A
     }
     let reads = join_all(queries).await;
     let Some(first_batch) = reads.iter().flatten().find_map(|it| first_batch_of(it, &gap)) else {
-        let is_explained = reads.iter().all(|it| {
-            it.as_ref().is_some_and(|it| it.batches.is_empty() && !it.offsets.offsets().contains(&gap.start))
-        });
-        if is_explained && let Some(log) = &mut partition.peek().log {
+        let findings: Vec<_> = reads.iter().map(|it| start_finding(it.as_ref(), gap.start)).collect();
+        let waited = plane.integrity.queue_gap(partition.key, false);
+        if decide(&findings, false, waited) == Some(false)
+            && let Some(log) = &mut partition.peek().log
+        {
             log.release_start();
         }
         return;
@@ -132,6 +135,15 @@ pub(super) async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &A
     plane.options.blocking.run(record).await;
 }
 
+fn start_finding(read: Option<&RepairSourceRead>, start: Offset) -> PeerFinding {
+    match read {
+        None => PeerFinding::Unavailable,
+        Some(it) if !it.batches.is_empty() || it.offsets.offsets().contains(&start) => PeerFinding::Loss,
+        Some(it) if it.offsets.start > start.get() => PeerFinding::Agrees,
+        Some(_) => PeerFinding::Abstains,
+    }
+}
+
 /// Returns the base offset of the first batch, if the replica reports committed offsets that include all of `gap`.
 fn first_batch_of(read: &RepairSourceRead, gap: &Range<Offset>) -> Option<Offset> {
     let first = Batches::new(&read.batches).next().and_then(Result::ok);
@@ -148,6 +160,7 @@ fn peers<'a>(plane: &'a PlaneState, partition: &'a Arc<Partition>) -> Option<Vec
         assigned.removing.contains(&node)
             && assigned.running_move().is_none()
             && published.image.broker(node).is_none_or(|it| it.fenced)
+            && plane.integrity.queue_gap(partition.key, false) >= REMOVED_WAIT
     };
     let peer = |node| {
         let client_id = format!("kastle-{}-gaps", options.node);

@@ -1,7 +1,7 @@
 //! Verifies suspect ranges, and keeps the reported damage current.
 //!
 //! Truncations and retention end damage, and the rebuild of an index can find some. Polling covers all of them. It also
-//! finds a removed active segment, to which appends would otherwise continue through the open file.
+//! finds a removed or replaced active segment, to which appends would otherwise continue through the open file.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,10 +86,15 @@ fn check(plane: &PlaneState, partition: &Partition) {
     plane.observe_damage(partition, &mut state);
     let is_used = state.used_at.is_some_and(|at| plane.options.clock.now().since(at) <= 2 * SWEEP_INTERVAL);
     let Some(log) = state.log.as_ref().filter(|_| is_used) else { return };
-    let (path, last) = (log.append_path(), log.end_offset().plus(-1));
+    let (loses_appends, last) = (log.probe_active_segment(), log.end_offset().plus(-1));
     let is_known = log.integrity(last..last.next()) == Integrity::Damaged;
+    let unstable = log.producers().first_open_transaction();
     drop(state);
-    if plane.dirs.disk.exists(&path).unwrap_or(true) {
+    // A corrupt header can open a transaction, and no `read_committed` consumer then reads that batch.
+    if let Some(start) = unstable.filter(|it| partition.is_read_suspect(*it..last.next(), 0)) {
+        plane.suspect(partition.key, start);
+    }
+    if !loses_appends() {
         return;
     }
     if let Err(error) = recreate_missing_dir(plane, partition) {

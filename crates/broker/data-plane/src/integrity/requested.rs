@@ -111,7 +111,7 @@ pub async fn verify_sample(plane: &Arc<PlaneState>) {
             let owner = partition.clone();
             let check = move || {
                 owner.prefetch(|outline| outline.prefetch(offset, FETCH_BYTES, false));
-                owner.is_read_suspect(offset, FETCH_BYTES)
+                owner.is_read_suspect(offset..WHOLE_LOG.end, FETCH_BYTES)
             };
             if total < SAMPLE_BYTES_MAX / 2 && plane.options.blocking.run(check).await {
                 plane.suspect(partition.key, offset);

@@ -21,7 +21,7 @@ pub const WHOLE_LOG: Range<Offset> = Offset::ZERO..Offset::new(i64::MAX);
 /// Further suspicions are dropped. Their readers retry, and the scrub reads everything.
 const SUSPECTS_MAX: usize = 1_024;
 /// Limits the memory for the check of one read.
-const CHECKED_BYTES_MAX: usize = 16 << 20;
+pub const CHECKED_BYTES_MAX: usize = 16 << 20;
 /// The time for which the consumers of a log wait at gaps that compaction may have left.
 const GAP_READ_WAIT: Duration = Duration::from_secs(10);
 
@@ -202,14 +202,12 @@ impl Partition {
         self.peek().log.as_ref().map_or(Ok(()), |log| log.check_gaps_decided(offsets))
     }
 
-    /// Whether a prefetched read shows signs of unknown damage. Blocks on the file system.
-    pub fn is_read_suspect(&self, offset: Offset, bytes_max: usize) -> bool {
+    /// Whether a read shows signs of unknown damage. Blocks on the file system, unless the read is cached.
+    pub fn is_read_suspect(&self, offsets: Range<Offset>, bytes_max: usize) -> bool {
         let bytes_max = bytes_max.min(CHECKED_BYTES_MAX);
-        let read = self.peek().log.as_mut().map(|log| log.read(offset, bytes_max, log.end_offset(), true));
-        match read {
-            Some(Ok(Some(slice))) => {
-                !slice.read().is_ok_and(|bytes| valid_end(&bytes).is_some_and(|it| it <= slice.end_offset))
-            }
+        let check = self.peek().log.as_mut().map(|log| log.begin_read_check(offsets, bytes_max));
+        match check {
+            Some(Ok(Some(check))) => !check.passes(),
             Some(Err(error @ (LogError::Corrupt { .. } | LogError::Io { .. }))) => !error.is_exhausted(),
             _ => false,
         }
@@ -218,13 +216,9 @@ impl Partition {
 
 /// Whether `bytes` are whole batches with valid CRCs and increasing offsets.
 pub fn are_valid_batches(bytes: &[u8]) -> bool {
-    valid_end(bytes).is_some()
-}
-
-/// Returns the offset after the batches, if they are valid.
-fn valid_end(bytes: &[u8]) -> Option<Offset> {
-    Batches::new(bytes).try_fold(Offset::ZERO, |next, batch| {
+    let end = Batches::new(bytes).try_fold(Offset::ZERO, |next, batch| {
         let batch = batch.ok()?;
         (batch.check_crc().is_ok() && next <= batch.header.base_offset).then(|| batch.header.next_offset())
-    })
+    });
+    end.is_some()
 }

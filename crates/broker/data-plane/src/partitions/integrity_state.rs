@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The number of findings that a broker retains. Its log names the earlier partitions.
 const FINDINGS_MAX: usize = 200;
-/// The rate at which a broker checks the headers of cached reads. Checking all would forfeit the gain of `sendfile`.
+/// The rate at which a broker checks cached reads. Checking all would forfeit the gain of `sendfile`.
 const CHECKED_BYTES_PER_MS: u64 = 16 << 10;
 const CHECKED_BURST_BYTES: u64 = 16 << 20;
 /// The cost of the system call for a small read.
@@ -40,7 +40,7 @@ pub struct IntegrityState {
     pub moves: watch::Sender<BTreeMap<PartitionKey, CancellationToken>>,
     /// The logs whose gaps are to be decided.
     pub gaps: watch::Sender<BTreeMap<PartitionKey, GapWait>>,
-    /// The used budget for header checks, in bytes since the origin of the clock.
+    /// The used budget for the checks of cached reads, in bytes since the origin of the clock.
     checked_bytes: AtomicU64,
     reported: Mutex<BTreeMap<PartitionKey, Vec<Damage>>>,
     stats: Mutex<IntegrityInspection>,
@@ -75,8 +75,8 @@ pub struct IntegrityInspection {
 }
 
 impl IntegrityState {
-    /// Whether the budget allows a check of the headers in a read of `bytes`. If so, charges it.
-    pub fn admits_header_check(&self, now: Millis, bytes: usize) -> bool {
+    /// Whether the budget allows the check of a cached read of `bytes`. If so, charges it.
+    pub fn admits_read_check(&self, now: Millis, bytes: usize) -> bool {
         let earned = now.get().saturating_mul(CHECKED_BYTES_PER_MS);
         let cost = (bytes as u64).max(CHECKED_BYTES_MIN);
         let is_admitted =

@@ -33,6 +33,9 @@ use crate::partitions::removal_facts;
 use crate::partitions::verify::{self, TxnParticipant};
 use crate::partitions::waiters::{Waiter, WakeOn};
 
+/// The time between two attempts to read at an unexplained gap.
+const GAP_BACKOFF: Duration = Duration::from_millis(100);
+
 /// The interval at which a shard that did not load checks its log.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -297,10 +300,19 @@ impl LeaderHandle {
         Ok(LeaderAppendInfo { last: appended.last_offset, high_watermark, sync_is_due })
     }
 
+    /// Waits while another replica may have records below the log start offset that this log has lost. Returns `None`
+    /// if the leadership ends.
+    pub async fn wait_for_start(&self) -> Option<()> {
+        while self.partition.peek().as_leader_in(Some(self.epoch)).ok()?.0.check_start_decided().is_err() {
+            self.plane.handle_gap(&self.partition);
+            self.plane.stop.run_until_cancelled(tokio::time::sleep(GAP_BACKOFF)).await?;
+        }
+        Some(())
+    }
+
     /// Reads whole batches from the one that contains `from`: about `bytes_max` bytes, but at least one
     /// batch. Returns `None` at the log end, and waits at an unexplained gap.
     pub async fn read(&self, from: Offset, bytes_max: usize) -> Result<Option<Vec<u8>>, LeaderHandleError> {
-        const GAP_BACKOFF: Duration = Duration::from_millis(100);
         loop {
             let this = self.clone();
             let read = self.blocking().run(move || this.read_blocking(from, bytes_max)).await;

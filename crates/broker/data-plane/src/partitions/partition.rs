@@ -605,6 +605,9 @@ impl PartitionState {
             return self.read_tiered(now, params, allows_follower);
         }
         let (log, high_watermark) = self.log_for_consumer(params.current_epoch, allows_follower)?;
+        if params.offset < log.start_offset() {
+            log.check_start_decided()?;
+        }
         let upper = if is_planted!(ReadAboveWatermark) { log.end_offset() } else { high_watermark };
         read(log, params, high_watermark, upper, false)
     }

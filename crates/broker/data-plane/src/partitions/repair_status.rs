@@ -14,6 +14,8 @@ use tokio::time::{Instant, timeout_at};
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
 /// Also the longest time until a repair notices a returned replica, or free disk space.
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The time between two verifications of an unreadable segment that cannot be repaired.
+const REREAD_INTERVAL: Duration = Duration::from_secs(60);
 /// The time after a step of a copy for which compaction stays paused.
 const PAUSE_PER_STEP: Duration = Duration::from_secs(15);
 /// The longest pause between two cleaner passes, so that a repair that never ends fills no disk.
@@ -34,6 +36,8 @@ pub struct RepairProgress {
     pub accepted: OffsetSet,
     /// The reason why offsets were removed from `accepted` although they are still damaged.
     pub loss_error: Option<String>,
+    /// The time of the last verification of each damaged segment, by its first offset.
+    pub verified_at: BTreeMap<Offset, Millis>,
     /// The first and the last request for a pause since the last cleaner pass.
     paused_at: Option<(Millis, Millis)>,
 }
@@ -67,6 +71,19 @@ impl RepairStatus {
     /// Whether `offset` is in a damaged range that the other copies cannot fill.
     pub fn has_no_intact_copy(&self, offset: Offset) -> bool {
         self.0.as_ref().is_some_and(|it| it.without_copy.contains(offset))
+    }
+
+    /// Whether to read the unreadable segment at `start` again, because the error may have ended.
+    pub fn is_reread_due(&self, start: Offset, now: Millis) -> bool {
+        self.0
+            .as_ref()
+            .and_then(|it| it.verified_at.get(&start))
+            .is_none_or(|at| now.since(*at) >= REREAD_INTERVAL)
+    }
+
+    /// Whether a user has accepted a loss that is not stored yet.
+    pub fn has_accepted_loss(&self) -> bool {
+        self.0.as_ref().is_some_and(|it| !it.accepted.is_empty())
     }
 
     /// Returns the progress, or the reason for a wait.

@@ -26,8 +26,8 @@ pub struct LocalReplica {
 /// A snapshot of a damaged segment.
 pub struct LocalSegment {
     pub state: DamagedSegment,
-    /// Whether its file does not exist.
-    pub is_missing: bool,
+    /// Whether to verify it although no repair is possible: its file may be back, or readable again.
+    pub may_have_returned: bool,
     /// The result of [`LocalReplica::check_space`] for its size.
     pub space: Result<(), String>,
 }
@@ -78,9 +78,16 @@ impl LocalReplica {
                 is_compacted: state.settings.topic.cleanup.compact,
                 accepted,
             };
+            let now = local.plane.options.clock.now();
+            let is_retry_due = damage.cause == DamageCause::Unreadable
+                && state.repair.is_reread_due(segment.offsets.start, now);
             drop(state);
             let is_missing = damage.cause == DamageCause::Missing && damage.bytes() == whole.size_bytes();
-            Some(LocalSegment { state: segment, is_missing, space: local.check_space(whole.size_bytes()) })
+            Some(LocalSegment {
+                state: segment,
+                may_have_returned: is_missing || is_retry_due,
+                space: local.check_space(whole.size_bytes()),
+            })
         })
         .await
     }

@@ -41,7 +41,8 @@ impl DataPlane {
         let reject = |reason: String| (ErrorCode::PolicyViolation, format!("{reason}."));
         let topic_id = plane.options.published.get().image.topic(&request.topic).ok_or_else(unknown)?.id;
         let (key, connections) = ((topic_id, PartitionIndex::new(request.partition)), connections(&plane));
-        let sources = Sources::query(&plane, &connections, key, None).await.ok_or_else(unknown)?;
+        let mut sources = Sources::query(&plane, &connections, key, None).await.ok_or_else(unknown)?;
+        sources.omit_abandoned();
         if let Some(id) = sources.outdated() {
             return Err(reject(format!(
                 "{id} runs Kafka or an earlier release, and may have an intact copy"

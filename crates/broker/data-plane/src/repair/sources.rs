@@ -36,6 +36,8 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(180);
 pub struct Sources {
     /// Their last known states, in order of preference.
     pub all: Vec<RepairSource>,
+    /// The replicas that are down, and that a user is removing.
+    abandoned: Vec<SourceId>,
     key: PartitionKey,
     topic: String,
     readers: BTreeMap<SourceId, SourceReader>,
@@ -80,6 +82,8 @@ impl Sources {
         ids.extend(image.is_tiered(topic.name.as_str()).then_some(SourceId::Remote));
         let query = |id: SourceId| async move {
             let queried = match id {
+                // A query would cost a timeout for each damaged log.
+                SourceId::Broker(node) if !is_running(image, node) => Err("it is fenced".to_owned()),
                 SourceId::Broker(node) => {
                     within(QUERY_TIMEOUT, Box::pin(query_replica(plane, connections, image, key, node))).await
                 }
@@ -91,22 +95,23 @@ impl Sources {
         };
         let (mut all, mut readers) = (Vec::new(), BTreeMap::new());
         for (id, queried) in join_all(ids.into_iter().map(query)).await {
-            // The controller completes no removal while a remaining replica is damaged, so it would block a loss forever.
-            let is_removed = partition
-                .removing
-                .iter()
-                .any(|&node| id == SourceId::Broker(node) && image.broker(node).is_none_or(|it| it.fenced));
-            // The balancer's moves are no decision of a user.
-            if is_removed && partition.running_move().is_none() && queried.is_err() {
-                continue;
-            }
             let state = queried.map(|(reader, state)| {
                 readers.insert(id, reader);
                 state
             });
             all.push(RepairSource { id, state });
         }
-        Some(Self { all, key, topic: topic.name.as_str().to_owned(), readers })
+        // The balancer's moves are no decision of a user.
+        let removing = partition.removing.iter().filter(|_| partition.running_move().is_none());
+        let abandoned =
+            removing.filter(|it| !is_running(image, **it)).map(|it| SourceId::Broker(*it)).collect();
+        Some(Self { all, abandoned, key, topic: topic.name.as_str().to_owned(), readers })
+    }
+
+    /// Omits the abandoned replicas, for the acceptance of a loss. They would block it forever, because the controller
+    /// completes no removal while a remaining replica is damaged.
+    pub fn omit_abandoned(&mut self) {
+        self.all.retain(|it| !self.abandoned.contains(&it.id));
     }
 
     /// Returns a replica that cannot report its state.
@@ -179,6 +184,10 @@ impl RemoteReader {
         // The object may continue with diverged records.
         Ok(valid_prefix(&chunk, segment.end))
     }
+}
+
+fn is_running(image: &Image, node: NodeId) -> bool {
+    image.broker(node).is_some_and(|it| !it.fenced)
 }
 
 async fn query_replica(

@@ -29,6 +29,7 @@ use tokio::time::Instant;
 use wire::messages::FetchRequest;
 
 use crate::partitions::batch_traces::FetchRecipient;
+use crate::partitions::integrity::{CHECKED_BYTES_MAX, WHOLE_LOG};
 use crate::partitions::partition::{
     LogReadResult, Partition, PartitionActions, PartitionError, PartitionState, ReadParams,
 };
@@ -46,6 +47,8 @@ use crate::requests::hints;
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 /// Ranges up to this size are copied into the response buffer, which saves a system call.
 const COPY_BYTES_MAX: usize = 16 << 10;
+/// A larger cached read is checked on a blocking thread.
+const INLINE_CHECK_BYTES_MAX: usize = 256 << 10;
 /// The number of partitions of one request that are read from disk at the same time.
 const PREFETCHES_MAX: usize = 8;
 /// The time that a consumer waits for the verification of invalid batches. It is below the usual request timeout.
@@ -79,6 +82,12 @@ pub async fn handle(
         let is_current = cold.is_empty();
         if !is_current {
             let (plane, is_consumer) = (&fetch.plane, fetch.reader.is_none());
+            if is_consumer {
+                fetch.checked = cold
+                    .iter()
+                    .map(|it| (it.partition.key, it.at.bytes_max.min(CHECKED_BYTES_MAX)))
+                    .collect();
+            }
             let prefetch = |read: ColdRead| read.prefetch(plane.clone(), is_consumer);
             Box::pin(stream::iter(cold).for_each_concurrent(PREFETCHES_MAX, prefetch)).await;
         }
@@ -162,7 +171,7 @@ impl ColdRead {
         let key = partition.key;
         let load = move || {
             partition.prefetch(|outline| outline.prefetch(at.offset, at.bytes_max, at.is_read_committed));
-            (is_consumer || is_repeated) && partition.is_read_suspect(at.offset, at.bytes_max)
+            (is_consumer || is_repeated) && partition.is_read_suspect(at.offset..WHOLE_LOG.end, at.bytes_max)
         };
         if plane.options.blocking.run(load).await {
             plane.suspect(key, at.offset);
@@ -243,10 +252,10 @@ impl FetchContext {
             available_bytes += read.available_bytes;
             let PartitionRead { out, at_end, cold, is_transient, .. } = read;
             self.reduce_quota(&mut quota, &self.partitions.entries[index], &out);
-            bytes += out.records.as_ref().map_or(0, Chunk::len);
+            // A cold read reserves its share of the response.
+            let reserved = cold.as_ref().map_or(0, |it| it.at.bytes_max.max(1));
+            bytes += out.records.as_ref().map_or(reserved, Chunk::len);
             if let Some(cold) = cold {
-                // Reserve its share of the response.
-                bytes += cold.at.bytes_max.max(1);
                 attempt.cold.push(cold);
                 self.limit_to_cache(bytes);
             }
@@ -310,9 +319,19 @@ impl FetchContext {
         // A negative offset is always out of range.
         let Some(at) = fetched.params else { return failed(ErrorCode::OffsetOutOfRange) };
         let bytes_max = at.bytes_max.min(left);
-        // A partition that only fills the rest of the response may not have been prefetched.
-        let may_block = !first && (is_empty || bytes_max == at.bytes_max);
-        let at = ReadParams { bytes_max, at_least_one: is_empty, may_block, ..at };
+        let at = match self.checked.get(&partition.key) {
+            Some(&checked) => ReadParams {
+                bytes_max: bytes_max.min(checked),
+                at_least_one: is_empty,
+                may_block: true,
+                ..at
+            },
+            None => {
+                // A partition that only fills the rest of the response may not have been prefetched.
+                let may_block = !first && self.checked.is_empty() && (is_empty || bytes_max == at.bytes_max);
+                ReadParams { bytes_max, at_least_one: is_empty, may_block, ..at }
+            }
+        };
         let now = self.plane.options.clock.now();
         let mut facts = Vec::new();
         let record_fetch = |state: &mut PartitionState, out: &LogReadResult| {
@@ -349,7 +368,9 @@ impl FetchContext {
         let mut result = match read {
             Ok(out) => {
                 let at_end = out.is_at_end.then_some(version);
-                let is_cold = out.is_cold || is_repeated || (first && self.is_misordered(&out, now));
+                let is_cold = out.is_cold
+                    || is_repeated
+                    || (first && self.needs_check(partition, at.offset, &out, now));
                 let cold = is_cold.then(|| ColdRead { partition: partition.clone(), at, is_repeated });
                 let available_bytes = out
                     .records
@@ -364,12 +385,18 @@ impl FetchContext {
         result
     }
 
-    /// Whether a consumer's read is found to have a header that would make it skip records.
-    fn is_misordered(&self, out: &LogReadResult, now: model::Millis) -> bool {
-        self.reader.is_none()
-            && out.records.as_ref().is_some_and(|slice| {
-                self.plane.integrity.admits_header_check(now, slice.len) && !slice.has_ordered_offsets()
-            })
+    /// Whether a consumer's cached read must be checked like a cold one.
+    fn needs_check(
+        &self,
+        partition: &Partition,
+        offset: Offset,
+        out: &LogReadResult,
+        now: model::Millis,
+    ) -> bool {
+        let Some(slice) = out.records.as_ref().filter(|_| self.reader.is_none()) else { return false };
+        self.plane.integrity.admits_read_check(now, slice.len)
+            && (slice.len > INLINE_CHECK_BYTES_MAX
+                || partition.is_read_suspect(offset..out.high_watermark, slice.len))
     }
 
     fn failed_read(

@@ -202,7 +202,12 @@ fn lookup(
     {
         return Ok(result);
     }
+    let may_skip_oldest =
+        isolation != Isolation::LogEnd && data.timestamp != LATEST && state.lacks_oldest_records();
     let (log, leader) = state.as_leader()?;
+    if may_skip_oldest {
+        log.check_start_decided().map_err(PartitionError::Log)?;
+    }
     let visible = match isolation {
         Isolation::LogEnd => log.end_offset(),
         Isolation::HighWatermark => leader.high_watermark(),

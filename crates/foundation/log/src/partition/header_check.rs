@@ -72,7 +72,7 @@ impl Log {
             && self.epochs.epoch_for_offset(header.last_offset()).is_some_and(|it| it != header.leader_epoch)
     }
 
-    fn report_mismatch(&mut self, index: usize, offset: Offset) -> Result<(), LogError> {
+    pub(super) fn report_mismatch(&mut self, index: usize, offset: Offset) -> Result<(), LogError> {
         let segment = &mut self.segments[index];
         if *segment.header_mismatch.get_or_insert(HeaderMismatch::Unverified) == HeaderMismatch::Harmless {
             return Ok(());

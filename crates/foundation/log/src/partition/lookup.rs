@@ -40,8 +40,12 @@ impl Log {
     /// the log.
     pub(super) fn load_indexes(&mut self, index: usize) -> Result<(), LogError> {
         let segment = &mut self.segments[index];
-        if let Err(error) = segment.load_indexes(self.disk.as_ref(), &self.dir) {
-            return Err(LogError::io("read the index of", &segment.path(&self.dir))(error));
+        match segment.load_indexes(self.disk.as_ref(), &self.dir) {
+            Ok(()) => {}
+            Err(error) if disk::is_temporary(&error) => {
+                return Err(LogError::io("read the index of", &segment.path(&self.dir))(error));
+            }
+            Err(_) => return self.rebuild_indexes(index),
         }
         if std::mem::replace(&mut segment.is_time_index_verified, true) {
             return Ok(());

@@ -17,13 +17,12 @@ use crate::summary::Digest;
 pub struct LogPrefetcher(Log);
 
 impl Log {
-    /// Whether locating a read needs no disk access, estimated from samples. With `read_committed`, the
-    /// transaction indexes must be loaded too.
-    pub fn is_cached(&self, from: Offset, bytes_max: usize, read_committed: bool) -> bool {
+    /// Whether a read needs no disk access, and has no bytes that came from the disk, estimated from samples. With
+    /// `read_committed`, the transaction indexes must be loaded too.
+    pub fn is_cached(&mut self, from: Offset, bytes_max: usize, read_committed: bool) -> bool {
         let index = self.segment_index(from);
-        let has_txn_indexes = || self.segments[index..].iter().all(|segment| segment.txn_index.is_loaded());
         self.segments[index].is_cached(self.disk.as_ref(), &self.dir, from, bytes_max)
-            && (!read_committed || has_txn_indexes())
+            && (!read_committed || self.segments[index..].iter().all(|segment| segment.txn_index.is_loaded()))
     }
 
     /// Creates a prefetcher for the current segments.

@@ -1,20 +1,17 @@
-//! Reads from a log: by offset, returning a file range suitable for `sendfile`, and by timestamp.
+//! Reads from a log by offset, returning a file range suitable for `sendfile`.
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
 use disk::DiskFile;
-use model::{LeaderEpoch, Offset, Timestamp};
-use records::batch::BatchRef;
+use model::Offset;
+use records::batch::{BatchHeader, BatchRef};
 
 use crate::damage::GapHold;
 use crate::error::LogError;
 use crate::partition::Log;
-use crate::segment::{BatchCursor, FileBatch, LogSegment, ScanError};
-
-/// The limit on a batch's decompressed size during a timestamp lookup.
-const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
+use crate::segment::{FileBatch, ScanError};
 
 /// A range of complete batches in a segment file.
 #[derive(Clone)]
@@ -53,30 +50,6 @@ impl FileSlice {
         }
         Ok(bytes)
     }
-
-    /// Whether the headers are valid, and their offsets increase up to at most `end_offset`. No CRC covers that.
-    pub fn has_ordered_offsets(&self) -> bool {
-        let (start, mut next) = (self.position as u32, Offset::ZERO);
-        let mut cursor = BatchCursor::new(self.file.clone(), start, start + self.len as u32);
-        loop {
-            match cursor.next() {
-                Ok(Some(batch)) if batch.header.base_offset >= next => next = batch.header.next_offset(),
-                Ok(None) => return next <= self.end_offset,
-                _ => return false,
-            }
-        }
-    }
-}
-
-/// The result of a timestamp lookup.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TimestampAndOffset {
-    /// The record's offset.
-    pub offset: Offset,
-    /// The record's timestamp.
-    pub timestamp: Timestamp,
-    /// The leader epoch of its batch.
-    pub epoch: LeaderEpoch,
 }
 
 impl Log {
@@ -133,7 +106,7 @@ impl Log {
             return Ok(Some((index, slice)));
         }
         while from < upper && index < self.segments.len() && self.segments[index].base_offset < upper {
-            let (first, file) = self.find_batch(index, from)?;
+            let (first, file) = self.find_first_batch(index, from)?;
             let damage = self.segments[index].damage.iter().find(|it| it.overlaps(&(from..upper)));
             let damage = damage.filter(|_| !model::is_planted!(ReadSkipsDamage));
             if let Some(damage) =
@@ -217,85 +190,45 @@ impl Log {
         Ok(Some(FileSlice { file, position, len, has_more: false, end_offset: range.end }))
     }
 
-    /// Returns the first record with a timestamp at or after `timestamp`.
-    pub fn find_timestamp(&mut self, timestamp: Timestamp) -> Result<Option<TimestampAndOffset>, LogError> {
-        let found = self.find_readable_timestamp(timestamp)?;
-        self.check_complete_since(timestamp, found.map_or(self.end_offset, |it| it.offset))?;
-        Ok(found)
-    }
-
-    /// Fails if damage or an unexplained gap below `end` may hide a timestamp at or after `timestamp`.
-    fn check_complete_since(&mut self, timestamp: Timestamp, end: Offset) -> Result<(), LogError> {
-        let reaches = |base| {
-            self.segments[self.segment_index(base)].summary.is_none_or(|it| it.max_timestamp >= timestamp)
-        };
-        self.damage_in(self.start_offset..end)
-            .find(|it| reaches(it.segment))
-            .map_or(Ok(()), |it| Err(self.damage_error(it)))?;
-        self.check_gaps_passable(end)
-    }
-
-    fn find_readable_timestamp(
-        &mut self,
-        timestamp: Timestamp,
-    ) -> Result<Option<TimestampAndOffset>, LogError> {
-        for index in 0..self.segments.len() {
-            self.load_indexes(index)?;
-            let segment = &self.segments[index];
-            if segment.size == 0 || segment.max_timestamp.is_some_and(|newest| newest.timestamp < timestamp) {
-                continue;
-            }
-            let mut cursor = self.cursor_from_timestamp(index, timestamp)?;
-            let file = self.segment_file(index)?;
-            let segment = &self.segments[index];
-            while let Some(file_batch) = cursor.next().map_err(|error| self.scan_error(segment, error))? {
-                if file_batch.header.max_timestamp >= timestamp
-                    // Format 0 has no timestamps.
-                    && file_batch.header.magic > 0
-                    && file_batch.header.last_offset() >= self.start_offset
-                    && let Some(found) =
-                        self.find_in_batch(segment, &file, &file_batch, |time| time >= timestamp)?
-                {
-                    return Ok(Some(found));
-                }
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns the first record with the largest timestamp in the log (KIP-734).
-    pub fn find_max_timestamp(&mut self) -> Result<Option<TimestampAndOffset>, LogError> {
-        for index in 0..self.segments.len() {
-            self.load_indexes(index)?;
-        }
-        let newest = self
-            .segments
-            .iter()
-            .filter_map(|segment| segment.max_timestamp)
-            .map(|entry| entry.timestamp)
-            .max();
-        self.check_complete_since(
-            Timestamp::new(newest.map_or(0, |it| it.get().saturating_add(1))),
-            self.end_offset,
-        )?;
-        match newest {
-            Some(newest) => self.find_timestamp(newest),
-            None => Ok(None),
-        }
-    }
-
     /// Returns the batch in segment `index` that contains or follows `from`.
     pub(super) fn find_batch(
         &mut self,
         index: usize,
         from: Offset,
     ) -> Result<(Option<FileBatch>, Arc<dyn DiskFile>), LogError> {
+        self.scan_to(index, from, |_| {})
+    }
+
+    /// Like [`Log::find_batch`], but fails if it passes a batch whose offset is too low, which may be the requested one.
+    fn find_first_batch(
+        &mut self,
+        index: usize,
+        from: Offset,
+    ) -> Result<(Option<FileBatch>, Arc<dyn DiskFile>), LogError> {
+        let (mut next, mut is_ordered) = (self.segments[index].base_offset, true);
+        let found = self.scan_to(index, from, |header| {
+            is_ordered &= next <= header.base_offset;
+            next = header.next_offset();
+        })?;
+        if !is_ordered && found.0.is_none_or(|it| it.header.base_offset > from) {
+            self.report_mismatch(index, from)?;
+        }
+        Ok(found)
+    }
+
+    /// Scans from an index entry to the batch that contains or follows `from`, and calls `on_skip` for those before it.
+    fn scan_to(
+        &mut self,
+        index: usize,
+        from: Offset,
+        mut on_skip: impl FnMut(&BatchHeader),
+    ) -> Result<(Option<FileBatch>, Arc<dyn DiskFile>), LogError> {
         let mut cursor = self.cursor_from(index, |segment| segment.floor_by_offset(from))?;
         let file = self.segment_file(index)?;
         let segment = &self.segments[index];
         loop {
             match cursor.next().map_err(|error| self.scan_error(segment, error))? {
-                Some(file_batch) if file_batch.header.last_offset() < from => {}
+                Some(file_batch) if file_batch.header.last_offset() < from => on_skip(&file_batch.header),
                 found => return Ok((found, file)),
             }
         }
@@ -393,52 +326,5 @@ impl Log {
         }
         self.segments[index].mark_order_verified(from, end);
         Ok(end)
-    }
-
-    fn find_in_batch(
-        &self,
-        segment: &LogSegment,
-        file: &Arc<dyn DiskFile>,
-        file_batch: &FileBatch,
-        matches: impl Fn(Timestamp) -> bool,
-    ) -> Result<Option<TimestampAndOffset>, LogError> {
-        let path = segment.path(&self.dir);
-        let slice = FileSlice {
-            file: file.clone(),
-            position: u64::from(file_batch.position),
-            len: file_batch.header.size_bytes,
-            has_more: false,
-            end_offset: file_batch.header.next_offset(),
-        };
-        let bytes = slice.read().map_err(LogError::io("read", &path))?;
-        let corrupt = |reason: String| LogError::Corrupt { path: path.clone(), reason };
-        let batch = BatchRef::parse(&bytes).map_err(|error| corrupt(error.to_string()))?;
-        let records = batch.records(DECOMPRESSED_BYTES_MAX).map_err(|error| corrupt(error.to_string()))?;
-        for record in records.iter() {
-            let record = record.map_err(|error| corrupt(error.to_string()))?;
-            if matches(record.timestamp) && record.offset >= self.start_offset {
-                let epoch = batch.header.leader_epoch;
-                return Ok(Some(TimestampAndOffset {
-                    offset: record.offset,
-                    timestamp: record.timestamp,
-                    epoch,
-                }));
-            }
-        }
-        Ok(None)
-    }
-
-    /// Returns a cursor positioned before the first record with a timestamp at or after `timestamp`.
-    fn cursor_from_timestamp(&mut self, index: usize, timestamp: Timestamp) -> Result<BatchCursor, LogError> {
-        let mut entry = self.segments[index].floor_by_timestamp(timestamp);
-        if let Some(found) = entry
-            && !self.is_time_entry_valid(index, found)?
-        {
-            self.rebuild_indexes(index)?;
-            entry = self.segments[index].floor_by_timestamp(timestamp);
-        }
-        let offset = entry.map_or(0, |entry| entry.offset);
-        let offset = self.segments[index].base_offset.plus(i64::from(offset));
-        self.cursor_from(index, |segment| segment.floor_by_offset(offset).filter(|_| entry.is_some()))
     }
 }

@@ -410,7 +410,10 @@ impl Log {
         let staged: Vec<Offset> = repair.staged.iter().map(|it| it.base_offset).collect();
         let old = &self.segments[range];
         let obsolete = old.iter().map(|it| it.base_offset).filter(|it| !staged.contains(it)).collect();
-        let keeps_state = (repair.check.expected.is_some() || !repair.kept.is_empty())
+        // The state may have been replayed from corrupt headers. While damage remains, a rebuild would know even less.
+        let is_last = repair.kept.is_empty() && manifest.damage.is_empty();
+        let keeps_state = !is_last
+            && (repair.check.expected.is_some() || !repair.kept.is_empty())
             && !old[0].damage.iter().any(Damage::affects_transactions);
         manifest.replacement = Some(Replacement {
             offsets: if keeps_state { Range::default() } else { offsets },

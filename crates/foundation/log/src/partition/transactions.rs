@@ -12,6 +12,7 @@ use records::batch::{BatchHeader, BatchRef, EndMarker};
 
 use crate::error::LogError;
 use crate::partition::append::LogAppendInfo;
+use crate::partition::listing::ignore_temporary;
 use crate::partition::open::SNAPSHOT_BYTES_MAX;
 use crate::partition::read::FileSlice;
 use crate::partition::{AppendError, Log};
@@ -23,6 +24,7 @@ use crate::transactions::{
     AbortedTxn, CHECKSUMS_FILE, IndexChecksum, PersistResult, TransactionIndex, read_checksums,
     write_checksums,
 };
+use crate::verifier::aborts::AbortMarkers;
 
 /// A marker batch is 78 bytes.
 const MARKER_BYTES_MAX: usize = 100;
@@ -153,10 +155,12 @@ impl Log {
         let (disk, dir) = (self.disk.clone(), self.dir.clone());
         let segment = &mut self.segments[index];
         let path = segment.transaction_index_path(&dir);
-        let is_complete = segment
-            .txn_index
-            .load(disk.as_ref(), &path, segment.base_offset)
-            .map_err(LogError::io("read the index of", &path))?;
+        let is_complete = match segment.txn_index.load(disk.as_ref(), &path, segment.base_offset) {
+            Err(error) if disk::is_temporary(&error) => {
+                return Err(LogError::io("read the index of", &path)(error));
+            }
+            loaded => loaded.unwrap_or(false),
+        };
         let segment = &self.segments[index];
         let is_trusted = segment.is_txn_index_verified || segment.txn_index.checksum_covers_all();
         if is_complete && (is_trusted || self.verify_txn_index(index)?) {
@@ -209,6 +213,39 @@ impl Log {
             }
             _ => Ok(false),
         }
+    }
+
+    /// Rebuilds the transaction index of segment `index` if it lacks one of the `markers` that a verification has found.
+    pub(super) fn complete_txn_index(
+        &mut self,
+        index: usize,
+        markers: &AbortMarkers,
+    ) -> Result<(), LogError> {
+        let (base, mut required) = (self.segments[index].base_offset, markers.confirmed.clone());
+        // Compaction removes aborted records and their entries, but leaves the snapshots unchanged.
+        if !markers.leading.is_empty() && base >= self.compacted_end() {
+            let (producers, at) = self.producers_at(base)?;
+            let open = producers.states().filter(|it| at == base && it.transaction_start.is_some());
+            required.extend(open.filter_map(|it| markers.leading.get(&it.id.get())));
+        }
+        if required.is_empty() {
+            return Ok(());
+        }
+        self.load_txn_index(index)?;
+        let entries = self.segments[index].txn_index.entries();
+        if required.iter().any(|offset| entries.binary_search_by_key(offset, |it| it.last_offset).is_err()) {
+            let incomplete = self.segments[index].txn_index.clone();
+            self.rebuild_txn_index(index).inspect_err(|_| self.segments[index].txn_index = incomplete)?;
+            // An upload or a cleaner pass in progress has the incomplete entries.
+            self.abandon_swap()?;
+            self.truncations += 1;
+            let path = self.segments[index].transaction_index_path(&self.dir);
+            self.repairs
+                .push(format!("{}: aborted transactions were missing; rebuilt the index", path.display()));
+        } else if self.segments[index].summary.is_some() {
+            return Ok(());
+        }
+        ignore_temporary(self.write_txn_index_checksums())
     }
 
     /// Rebuilds the transaction index of segment `index`.

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
 
 use model::Offset;
 
@@ -56,7 +55,7 @@ impl Log {
     pub fn finish_verify(&mut self, verifier: Verifier) -> Result<VerifyOutcome, LogError> {
         assert!(verifier.is_done(), "{}: a verification is incomplete", self.dir.display());
         self.prepare_write()?;
-        let Verifier { view, check, mut damage, undecided, .. } = verifier;
+        let Verifier { view, check, mut damage, undecided, aborts, .. } = verifier;
         let Some(index) = self.index_of(&view) else { return Ok(VerifyOutcome::Stale) };
         let (size, end) = (self.segments[index].size, self.segment_end(index));
         // Appends since the snapshot may have gone to a file that no longer has a name.
@@ -84,6 +83,9 @@ impl Log {
                 self.segments[index].gap_hold.get_or_insert_default().undecided = Some(gap);
             }
             _ => self.segments[index].gap_hold = None,
+        }
+        if is_intact && !self.is_damaged() {
+            self.scan_around_damage(|log| log.complete_txn_index(index, &aborts))?;
         }
         if is_intact && self.segments[index].summary.is_none() {
             let (summary, is_closed) =
@@ -134,10 +136,18 @@ impl Log {
         self.store_damage()
     }
 
-    /// Returns the path that must exist for appends to be durable: the active segment, or the directory if that is empty.
-    pub fn append_path(&self) -> PathBuf {
-        let active = self.active_segment();
-        if active.size > 0 { active.path(&self.dir) } else { self.dir.clone() }
+    /// Returns a function that finds out, without the log's lock, whether appends are lost: the active segment or the
+    /// directory was removed, or was replaced with a shorter copy.
+    pub fn probe_active_segment(&self) -> Box<dyn FnOnce() -> bool + Send> {
+        let (disk, dir, active) = (self.disk.clone(), self.dir.clone(), self.active_segment());
+        let (path, size) = (active.path(&dir), u64::from(active.size));
+        Box::new(move || match disk.file_len(&path) {
+            Ok(len) => len < size,
+            Err(error) => {
+                error.kind() == io::ErrorKind::NotFound
+                    && (size > 0 || matches!(disk.exists(&dir), Ok(false)))
+            }
+        })
     }
 
     /// Recreates the directory if it was removed, and records all segments as missing. The caller must have checked that

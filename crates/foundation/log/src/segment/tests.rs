@@ -11,7 +11,7 @@ use model::Offset;
 use super::LogSegment;
 use crate::index::OffsetEntry;
 
-const BATCH_BYTES: u32 = 10_000;
+const BATCH_BYTES: u32 = 1 << 20;
 
 /// A file of which only this many leading bytes are in the page cache.
 struct PartlyCached(u64);
@@ -40,22 +40,31 @@ impl DiskFile for PartlyCached {
     }
 }
 
-#[test]
-fn a_read_is_cold_if_the_lookup_of_its_start_or_its_end_needs_the_disk() {
-    let mut segment = LogSegment::new(Offset::ZERO, 100 * BATCH_BYTES);
-    segment.indexes_loaded = true;
+/// Returns a segment in which this process wrote 100 batches. The first 50 are still cached.
+fn partly_cached() -> LogSegment {
+    let mut segment = LogSegment::new(Offset::ZERO, 0);
+    segment.size = 100 * BATCH_BYTES;
     (1..100).for_each(|offset| segment.offsets.push(OffsetEntry { offset, position: offset * BATCH_BYTES }));
     segment.file.get(None, || Ok(Arc::new(PartlyCached(50 * u64::from(BATCH_BYTES))))).expect("no fault");
-    let is_cached = |offset, batches: usize| {
-        segment.is_cached(
-            &MemDisk::new(),
-            Path::new("/"),
-            Offset::new(offset),
-            batches * BATCH_BYTES as usize,
-        )
-    };
-    assert!(is_cached(10, 20));
-    assert!(!is_cached(60, 20), "the start is cold");
-    assert!(!is_cached(40, 20), "the end is cold");
-    assert!(is_cached(40, 200), "the end of the segment needs no lookup");
+    segment
+}
+
+fn is_cached(segment: &mut LogSegment, offset: i64, batches: usize) -> bool {
+    segment.is_cached(&MemDisk::new(), Path::new("/"), Offset::new(offset), batches * BATCH_BYTES as usize)
+}
+
+#[test]
+fn a_read_is_cold_if_the_lookup_of_its_start_or_its_end_needs_the_disk() {
+    assert!(is_cached(&mut partly_cached(), 10, 20));
+    assert!(!is_cached(&mut partly_cached(), 60, 20), "the start is cold");
+    assert!(!is_cached(&mut partly_cached(), 40, 20), "the end is cold");
+    assert!(is_cached(&mut partly_cached(), 40, 200), "the end of the segment needs no lookup");
+}
+
+#[test]
+fn a_read_stays_cold_if_an_earlier_miss_may_have_loaded_it() {
+    let mut segment = partly_cached();
+    assert!(!is_cached(&mut segment, 10, 50));
+    assert!(!is_cached(&mut segment, 20, 1));
+    assert!(is_cached(&mut segment, 95, 1));
 }

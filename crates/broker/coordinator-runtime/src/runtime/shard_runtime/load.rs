@@ -73,7 +73,9 @@ impl<H: CoordinatorShard> ShardRuntime<H> {
     }
 
     async fn replay_all(&self) -> Result<Option<(H, u64)>, ShardLoadError<H::ReplayError>> {
-        let Some(extent) = self.leader.offsets() else { return Ok(None) };
+        let Some(extent) = self.leader.wait_for_start().await.and_then(|()| self.leader.offsets()) else {
+            return Ok(None);
+        };
         let mut shard = (self.context.new_shard)(extent.high_watermark, self.leader.epoch());
         shard.on_metadata_update(&self.context.published.get());
         let (mut offset, mut records) = (extent.start, 0);

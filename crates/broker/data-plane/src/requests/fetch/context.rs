@@ -1,5 +1,6 @@
 //! The state of a Fetch request in progress: the reader, its partitions and its limits.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use auth::{ListenerSpec, Operation, RequestContext, Resource};
@@ -10,7 +11,7 @@ use tokio::time::Instant;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::{FetchRequest, StrBytes, text};
 
-use crate::partitions::partition::{FetchingFollower, ReadParams};
+use crate::partitions::partition::{FetchingFollower, PartitionKey, ReadParams};
 use crate::partitions::plane::PlaneState;
 use crate::requests::fetch::cached_partition::{CachedPartition, RequestedTopic, find_topic};
 use crate::requests::fetch::sessions::{
@@ -40,6 +41,8 @@ pub(super) struct FetchContext {
     pub(super) propagates_high_watermark: bool,
     pub(super) bytes_min: usize,
     pub(super) bytes_max: usize,
+    /// The bytes of each partition that were prefetched and checked for a consumer. It gets no other cold records.
+    pub(super) checked: BTreeMap<PartitionKey, usize>,
     pub(super) session: SessionMode,
     /// The partitions of the request, or of its session.
     pub(super) partitions: SessionPartitions,
@@ -128,6 +131,7 @@ impl FetchContext {
             reader,
             read_committed: request.isolation_level == READ_COMMITTED,
             rack: Some(request.rack_id).filter(|rack| may_redirect && !rack.is_empty()),
+            checked: BTreeMap::new(),
             propagates_high_watermark: is_rack_aware && reader.is_some(),
             // A minimum above the maximum could never be reached.
             bytes_min: bytes(request.min_bytes).min(bytes_max),

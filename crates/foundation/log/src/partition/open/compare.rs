@@ -315,6 +315,10 @@ impl Log {
         let manifest = &mut self.manifest.contents;
         // A checkpoint above the end belongs to an earlier log with this name.
         if first_dirty <= self.end_offset {
+            // That file has no checksum. If it is too high, a pass would remove tombstones but not the records that they delete.
+            if first_dirty > manifest.compacted_end && !manifest.segments.is_empty() {
+                manifest.dirty_from.get_or_insert(manifest.compacted_end);
+            }
             manifest.compacted_end = manifest.compacted_end.max(first_dirty);
         }
         if manifest.replacement.is_some() {

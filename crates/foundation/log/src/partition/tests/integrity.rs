@@ -3,6 +3,7 @@
 mod crashes;
 mod damaged;
 mod gaps;
+mod reads;
 mod unsynced;
 
 use std::ops::Range;

@@ -151,3 +151,45 @@ fn a_transaction_ends_when_the_log_start_passes_its_damaged_marker() {
         assert_eq!(restart(&log, checkpoint(&log)).last_stable_offset(end), end);
     }
 }
+
+#[test]
+fn a_repair_ends_a_transaction_that_a_corrupt_header_opened() {
+    let text = format!("9@0t: a={}, commit9, y=1, z=1", "1".repeat(100));
+    let disk = MemDisk::new();
+    let mut log = build(&disk, &text, Codec::None);
+    log.flush().expect("no fault");
+    // The producer id.
+    inject(&disk, &mut log, 0, Fault::Flip(50, 1));
+    log.reload_producers(Offset::ZERO).expect("no fault");
+    assert_eq!((log.last_stable_offset(Offset::new(4)).get(), verify(&mut log)), (0, vec![(0, 1)]));
+    repair(&mut log, &mut [intact(&text)], RepairScope::Ranges).expect("repaired");
+    assert_eq!(log.last_stable_offset(Offset::new(4)).get(), 4);
+}
+
+#[test]
+fn a_verification_rebuilds_a_missing_transaction_index_that_has_no_checksum() {
+    for text in ["9@0t: a=1, abort9 / z=1", "9@0t: a=1 / abort9 / z=1"] {
+        let disk = MemDisk::new();
+        let mut log = build(&disk, text, Codec::None);
+        log.flush().expect("no fault");
+        for (path, _) in disk.files() {
+            if path.extension().is_some_and(|it| it == "txnindex")
+                || path.ends_with(crate::transactions::CHECKSUMS_FILE)
+            {
+                disk::Disk::remove_file(&disk, &path).expect("it exists");
+            }
+        }
+        let mut log = restart(&log, checkpoint(&log));
+        assert_eq!((aborted(&mut log), verify(&mut log)), (vec![], vec![]));
+        assert_eq!(aborted(&mut restart(&log, checkpoint(&log))), [(0, 1)], "{text}");
+    }
+}
+
+#[test]
+fn a_cleaner_checkpoint_that_is_too_high_revives_no_key() {
+    let mut log = intact("a=1, b=1 / a, c=1 / d=1 / z=1");
+    log.flush().expect("no fault");
+    let mut log = restart(&log, RecoveryParams { first_dirty: Offset::new(4), ..checkpoint(&log) });
+    clean_from(&mut log, 4, Offset::new(6), 5_000, LIMITS).expect("no fault");
+    assert!(!show(&mut log).contains("a=1"));
+}

@@ -115,16 +115,3 @@ fn a_renamed_segment_is_missing_and_hides_no_records() {
     assert!(read_at(&mut log, 14).is_err());
     assert!(damage(&log).contains(&(20, 30)));
 }
-
-#[test]
-fn a_changed_base_offset_is_found_in_batches_that_this_process_wrote() {
-    for (offset, bits) in [(20, 16), (24, 1), (28, 16), (28, 64)] {
-        let disk = MemDisk::new();
-        let mut log = filled(&disk, SEGMENT_BYTES);
-        let is_ordered =
-            |log: &mut Log| read_at(log, 20).is_ok_and(|it| it.expect("a batch").has_ordered_offsets());
-        assert!(is_ordered(&mut log));
-        inject(&disk, &mut log, offset, Fault::Flip(7, bits));
-        assert!(!is_ordered(&mut log) && read_at(&mut log, offset).is_err(), "{offset} {bits}");
-    }
-}

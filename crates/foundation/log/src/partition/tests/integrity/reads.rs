@@ -1,0 +1,49 @@
+//! Tests of reads at damage that no verification has found yet.
+
+use super::*;
+
+fn passes(log: &mut Log, from: i64, bytes_max: usize) -> bool {
+    log.begin_read_check(range(from, 40), bytes_max).is_ok_and(|it| it.expect("a batch").passes())
+}
+
+#[test]
+fn no_read_of_a_batch_with_a_changed_base_offset_or_record_passes_its_check() {
+    let faults = (0..8).map(|bit| Fault::Flip(7, 1 << bit)).chain([PAYLOAD]);
+    for (fault, offset) in faults.flat_map(|it| [20, 22, 28, 30, 38].map(|offset| (it, offset))) {
+        for bytes_max in [1, 1_000] {
+            let disk = MemDisk::new();
+            let mut log = filled(&disk, SEGMENT_BYTES);
+            assert!(passes(&mut log, offset, bytes_max));
+            inject(&disk, &mut log, offset, fault);
+            assert!(!passes(&mut log, offset, bytes_max), "{fault:?} at {offset}, {bytes_max} bytes");
+        }
+    }
+}
+
+#[test]
+fn a_timestamp_lookup_skips_no_batch_whose_timestamp_was_lowered() {
+    for offset in [20, 24, 28] {
+        let disk = MemDisk::new();
+        let mut log = filled(&disk, SEGMENT_BYTES);
+        let time = log.batch_at(Offset::new(offset)).expect("intact").expect("a batch").max_timestamp;
+        inject(&disk, &mut log, offset, Fault::Flip(42, 16));
+        assert!(restart(&log, checkpoint(&log)).find_timestamp(time).is_err(), "{offset}");
+    }
+}
+
+#[test]
+fn an_unreadable_index_is_rebuilt() {
+    let disk = MemDisk::new();
+    let log = filled(&disk, SEGMENT_BYTES);
+    disk.fail_reads(&path(10).with_extension("timeindex"), 0..1).expect("it exists");
+    assert_contains(&mut restart(&log, checkpoint(&log)), 0, 40);
+}
+
+#[test]
+fn a_segment_that_cannot_be_opened_is_damaged() {
+    let disk = MemDisk::new();
+    let mut log = filled(&disk, SEGMENT_BYTES);
+    disk.remove_file(&path(10)).and_then(|()| disk.create_dir_all(&path(10))).expect("no fault");
+    assert_eq!(verify(&mut log), [(10, 20)]);
+    assert_eq!(log.damage()[0].cause, crate::integrity::DamageCause::Unreadable);
+}
