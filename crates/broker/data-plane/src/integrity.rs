@@ -24,6 +24,7 @@ pub mod requested;
 pub mod scrub;
 mod segments;
 
+pub use compare::{confirm_difference, differing_peer};
 pub use segments::{verify, verify_unlisted};
 
 #[cfg(test)]

@@ -19,7 +19,8 @@ use tokio::time::sleep;
 use wire::messages::{WireUuid, from_wire_uuid};
 
 use crate::support::records::{
-    batch, create_on, delete_records, fetch, leader, leader_and_isr, produce, reassign, wait_for_isr,
+    batch, configure, create_on, delete_records, fetch, leader, leader_and_isr, produce, reassign,
+    wait_for_isr,
 };
 use crate::support::{Cluster, run};
 
@@ -200,6 +201,27 @@ fn the_scrub_reports_intact_replicas_only_while_they_differ() {
         assert_eq!(delete_records(&cluster.client(2).await, "t", 2, 5_000).await, "low 2");
         sleep(Duration::from_secs(20)).await;
         assert!(faults(&cluster, 3).await.is_empty());
+    });
+}
+
+#[test]
+fn tiering_waits_while_replicas_are_known_to_differ() {
+    run(async {
+        let config = format!("log.scrub.interval.ms=1000\n{}", crate::tiered::TIERED);
+        let (mut cluster, _) = start(&[2, 3], config.leak()).await;
+        plant_difference(&mut cluster).await;
+        let client = cluster.client(2).await;
+        configure(&client, 2, "t", "remote.storage.enable", "true").await;
+        configure(&client, 2, "t", "local.retention.bytes", "1").await;
+        sleep(Duration::from_secs(60)).await;
+        let has_segment =
+            |cluster: &Cluster, node| cluster.disk(node).exists(Path::new(SECOND_SEGMENT)).expect("no fault");
+        assert!(has_segment(&cluster, 2) && has_segment(&cluster, 3));
+        cluster.stop(3).await;
+        cluster.disk(3).remove_dir_all(Path::new(LOG)).expect("it exists");
+        cluster.boot(3).await;
+        sleep(Duration::from_secs(90)).await;
+        assert!(!has_segment(&cluster, 2));
     });
 }
 

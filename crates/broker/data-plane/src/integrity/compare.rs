@@ -39,7 +39,27 @@ pub(super) async fn with_peer(
     peers: &BrokerConnections,
 ) {
     let Some(peer) = choose_peer(plane, partition) else { return };
-    differs_from(plane, partition, (peers, peer), REQUEST_TIMEOUT).await;
+    let was_known = differing_peer(&partition.peek()).is_some();
+    if differs_from(plane, partition, (peers, peer), REQUEST_TIMEOUT).await && !was_known {
+        // The leader records it too, and stops its uploads.
+        let ((topic_id, index), own) = (partition.key, plane.options.node.get());
+        let request = DescribeReplica {
+            topic_id,
+            partition: index.get(),
+            start: 0,
+            end: 0,
+            verifies: false,
+            peer: own,
+        };
+        describe(plane, (peers, peer), request).await;
+    }
+}
+
+/// Returns the replica that is known to differ, unless another comparison shows that it was replaced.
+pub async fn confirm_difference(plane: &Arc<PlaneState>, partition: &Arc<Partition>) -> Option<NodeId> {
+    differing_peer(&partition.peek())?;
+    Box::pin(with_peer(plane, partition, &connections(plane))).await;
+    differing_peer(&partition.peek())
 }
 
 /// Compares a replica with the one on `peer`, records the result, and returns whether they are known to differ. `limit` is
@@ -72,7 +92,7 @@ pub(super) async fn differs_from(
 }
 
 /// Returns the replica that is known to differ in records that this one still has.
-pub(super) fn differing_peer(state: &PartitionState) -> Option<NodeId> {
+pub fn differing_peer(state: &PartitionState) -> Option<NodeId> {
     let (peer, offsets) = state.faults.difference.as_ref()?;
     (offsets.end > state.log.as_ref()?.start_offset()).then_some(*peer)
 }
@@ -122,15 +142,23 @@ async fn compare(
     let (_, offsets) = comparable(plane, partition, &partition.peek(), &WHOLE_LOG)?;
     let ((topic_id, index), start, end) = (partition.key, offsets.start.get(), offsets.end.get());
     let request = DescribeReplica { topic_id, partition: index.get(), start, end, verifies, peer: -1 };
+    let theirs = describe(plane, (peers, peer), request).await?;
+    let offsets = Offset::new(theirs.start)..Offset::new(theirs.end);
+    let ours = digest(plane, partition, offsets.clone(), verifies).await?;
+    Some((offsets, ours.matches(&theirs)?))
+}
+
+async fn describe(
+    plane: &PlaneState,
+    (peers, peer): (&BrokerConnections, NodeId),
+    request: DescribeReplica,
+) -> Option<RangeDigest> {
     let sending = async {
         let published = plane.options.published.get();
         let connection = peers.connection(&published.image, peer).await.ok()?;
         call_node(&connection, ListenerKind::Broker, request, REQUEST_TIMEOUT).await.ok()?.result.ok()?.digest
     };
-    let theirs = timeout(REQUEST_TIMEOUT, Box::pin(sending)).await.ok()??;
-    let offsets = Offset::new(theirs.start)..Offset::new(theirs.end);
-    let ours = digest(plane, partition, offsets.clone(), verifies).await?;
-    Some((offsets, ours.matches(&theirs)?))
+    timeout(REQUEST_TIMEOUT, Box::pin(sending)).await.ok()?
 }
 
 /// Returns the leader epoch, and the first part of `offsets` that must be equal on all ISR members in that epoch.

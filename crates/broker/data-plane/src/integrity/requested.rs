@@ -168,8 +168,6 @@ async fn verify_until(
     }
     verification.check_decided()?;
     // An operator may have resolved it.
-    if partition.peek().faults.difference.is_some() {
-        Box::pin(compare::with_peer(plane, partition, &compare::connections(plane))).await;
-    }
+    compare::confirm_difference(plane, partition).await;
     Ok(None)
 }

@@ -136,7 +136,6 @@ fn the_scrub_keeps_its_rate_and_continues_after_a_restart() {
 #[test]
 fn header_checks_are_limited_to_16_mib_per_second() {
     let state = crate::partitions::integrity_state::IntegrityState::default();
-    let admitted =
-        |ms| (0..100).filter(|_| state.admits_header_check(model::Millis::new(ms), 1 << 20)).count();
+    let admitted = |ms| (0..100).filter(|_| state.admits_read_check(model::Millis::new(ms), 1 << 20)).count();
     assert_eq!([0, 0, 512, 60_000].map(admitted), [16, 0, 8, 16]);
 }

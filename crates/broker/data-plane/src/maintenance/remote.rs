@@ -209,7 +209,9 @@ impl TieringScheduler {
                 }
             }
             // No request failed, so there is no reason to back off.
-            Err(error @ TieringError::Unstable(_)) => self.report(key, &error),
+            Err(error @ (TieringError::Unstable(_) | TieringError::ReplicasDiffer(_))) => {
+                self.report(key, &error)
+            }
             Err(error) => self.back_off(key, &error),
         }
     }

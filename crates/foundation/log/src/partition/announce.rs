@@ -173,6 +173,37 @@ impl Log {
         Ok(Some(reason))
     }
 
+    /// Records the gap between the recovered batches and segment `index` as damage, if the intents exclude it.
+    pub(super) fn record_unannounced_gap(&mut self, index: usize) -> bool {
+        let offsets = self.end_offset..self.segments[index].base_offset;
+        if self.intents.announced.as_ref().is_none_or(|it| it.allows_gaps || it.gaps_end > offsets.start) {
+            return false;
+        }
+        self.end_offset = offsets.end;
+        let previous = &mut self.segments[index - 1];
+        previous.damage.push(Damage {
+            offsets,
+            segment: previous.base_offset,
+            cause: DamageCause::Missing,
+            span: previous.size..previous.size,
+            unstable_from: None,
+        });
+        true
+    }
+
+    /// Restores the epochs of missing oldest segments, which are the only sign of those in a log that was never synced.
+    pub(super) fn restore_announced_start(&mut self) {
+        let announced = self.intents.announced.iter().flat_map(|it| it.epochs.iter().copied());
+        let missing = announced.filter(|(_, start)| *start < self.segments[0].base_offset);
+        let epochs: Vec<_> = missing.chain(self.epochs.iter()).collect();
+        self.epochs.clear();
+        for (epoch, start) in epochs {
+            if self.epochs.latest() != Some(epoch) {
+                self.epochs.assign(epoch, start);
+            }
+        }
+    }
+
     /// Ends the comparison, and restores the epochs that start in damage.
     pub(super) fn end_intent_check(&mut self) {
         let check = self.intents.check.take();

@@ -7,7 +7,8 @@
 //! An offset gap between segments is attributed to compaction if it is below the recovery point or the
 //! cleaner checkpoint, since only synced records are compacted. After a segment that shows signs of
 //! compaction, it may be due to compaction or to a power loss: a follower fetches again from there, and a
-//! leader keeps what it has. Anywhere else records were lost, and the log is truncated at the gap.
+//! leader keeps what it has. Anywhere else records were lost. The log is truncated at the gap, unless they
+//! were committed and no power loss explains it.
 //!
 //! A bad batch that is known to have been complete is [damage](crate::integrity), and truncates nothing.
 //! A batch is also bad if its base offset or leader epoch contradicts the [intents](crate::intents).
@@ -175,6 +176,9 @@ impl Log {
             && params.recovery_point == Offset::ZERO
         {
             // The log was never synced, and a deletion would have written the file. Recovery has read its epochs.
+            if params.was_killed {
+                log.restore_announced_start();
+            }
             first_epoch_start = log.epochs.starts().next();
         }
         log.verify_epochs(epochs_error, rescanned)?;
@@ -302,6 +306,9 @@ impl Log {
         let compacted_end = params.recovery_point.max(params.first_dirty);
         // A gap below the log start offset does not matter either.
         if self.end_offset >= base || base <= compacted_end.max(params.start_offset) {
+            return None;
+        }
+        if params.was_killed && base <= params.high_watermark && self.record_unannounced_gap(index) {
             return None;
         }
         if self.segments[index - 1].has_gaps {

@@ -21,9 +21,10 @@ use crate::error::LogError;
 use crate::manifest::Replacement;
 use crate::partition::Log;
 use crate::partition::listing::ignore_temporary;
+use crate::partition::transactions::MARKER_BYTES_MAX;
 use crate::producers::ProducerStateManager;
 use crate::repair::{LostMarker, Repair, RepairError, RepairPart, RepairRead, RepairScope, staged_path};
-use crate::segment::LogSegment;
+use crate::segment::{BatchCursor, LogSegment};
 use crate::transactions::TransactionIndex;
 use crate::trash::remove::{self, Clearance};
 
@@ -310,6 +311,9 @@ impl Log {
     /// Returns the markers that damage `number` of segment `index` needs, so that no earlier record gets the outcome of a
     /// later transaction. An unknown outcome becomes an abort.
     fn lost_markers(&mut self, index: usize, number: usize) -> Result<Vec<LostMarker>, LogError> {
+        if self.is_one_data_batch(index, &self.segments[index].damage[number]) {
+            return Ok(Vec::new());
+        }
         let lost = self.segments[index].damage[number].offsets.clone();
         let aborted = self.aborted_between(lost.start, lost.end)?;
         let is_known = self.segments[index].damage[number].unstable_from.is_none();
@@ -340,6 +344,16 @@ impl Log {
             }
         }
         Ok(markers)
+    }
+
+    /// Whether the first header in `damage` has exactly its size and offsets, and they are not those of a marker.
+    fn is_one_data_batch(&self, index: usize, damage: &Damage) -> bool {
+        let Ok(file) = self.segment_file(index) else { return false };
+        BatchCursor::new(file, damage.span.start, damage.span.end).peek_header().is_ok_and(|it| {
+            it.size_bytes == damage.span.len()
+                && (it.base_offset..it.next_offset()) == damage.offsets
+                && (it.last_offset_delta > 0 || it.size_bytes > MARKER_BYTES_MAX)
+        })
     }
 
     /// Returns the producer state at `offset`, and whether the next readable marker of each open transaction commits.

@@ -27,7 +27,7 @@ use crate::transactions::{
 use crate::verifier::aborts::AbortMarkers;
 
 /// A marker batch is 78 bytes.
-const MARKER_BYTES_MAX: usize = 100;
+pub(super) const MARKER_BYTES_MAX: usize = 100;
 
 impl Log {
     /// Returns the last stable offset for `high_watermark`: the first offset of the earliest transaction that

@@ -15,6 +15,7 @@ use crate::manifest::LogManifest;
 use crate::partition::Log;
 use crate::partition::listing::truncate_damage;
 use crate::segment::LogSegment;
+use crate::summary::SegmentSummary;
 use crate::trash::remove::{self, Clearance};
 
 /// The steps of a truncation that need file descriptors. The in-memory state is already truncated, and each
@@ -25,6 +26,15 @@ pub(super) enum PendingTruncation {
     Tail { removed_segments: bool, shortened_file: bool },
     /// All segments were removed.
     Restart,
+}
+
+/// The new end of a segment.
+struct TruncationPoint {
+    position: u32,
+    /// The new log end offset.
+    end: Offset,
+    /// The summary of the remaining batches, if a digest confirms them.
+    summary: Option<SegmentSummary>,
 }
 
 impl Log {
@@ -127,12 +137,12 @@ impl Log {
         }
         self.abandon_swap()?;
         let index = self.segment_index(end);
-        let (position, new_end) = self.find_truncation_point(index, end)?;
+        let TruncationPoint { position, end: new_end, summary } =
+            self.verified_truncation_point(index, end)?;
         let (dir, segment) = (self.dir.display(), &self.segments[index]);
         assert!(new_end <= end, "{dir}: a truncation leaves offsets above its target");
         assert!(segment.base_offset <= new_end, "{dir}: a truncation ends below its segment");
         assert!(position <= segment.size, "{dir}: a truncation extends a segment");
-        let summary = self.summary_below(index, position);
         self.withdraw_tail(index, new_end, summary)?;
         let clearance = self.clear_end(index..self.segments.len(), Some(position), new_end, disposal)?;
         let old_recovery_point = self.recovery_point;
@@ -293,9 +303,37 @@ impl Log {
         Ok(())
     }
 
+    /// Locates a truncation of segment `index` to `end`, and first records any damage that could mislead it. A committed
+    /// batch whose offset was raised would otherwise be removed, and leave a gap that looks like compaction.
+    fn verified_truncation_point(&mut self, index: usize, end: Offset) -> Result<TruncationPoint, LogError> {
+        match self.truncation_point(index, end) {
+            Ok(point) if self.is_confirmed(index, &point) => return Ok(point),
+            Err(error) if error.is_exhausted() => return Err(error),
+            _ => {}
+        }
+        if self.record_new_damage(index)? {
+            self.store_damage()?;
+        }
+        self.truncation_point(index, end)
+    }
+
+    /// Whether the remaining batches reach the new end, and have their digest if they had one.
+    fn is_confirmed(&mut self, index: usize, point: &TruncationPoint) -> bool {
+        if point.summary.is_some() || self.segments[index].summary.is_some() {
+            return point.summary.is_some_and(|it| it.end == point.end);
+        }
+        let last = self.find_batch(index, point.end.plus(-1)).ok().and_then(|(batch, _)| batch);
+        last.is_some_and(|it| (it.end(), it.header.next_offset()) == (point.position, point.end))
+    }
+
+    fn truncation_point(&mut self, index: usize, end: Offset) -> Result<TruncationPoint, LogError> {
+        let (position, end) = self.find_truncated_batch(index, end)?;
+        Ok(TruncationPoint { position, end, summary: self.summary_below(index, position) })
+    }
+
     /// Returns the position in segment `index` at which to truncate to `end`, and the resulting log end
     /// offset.
-    fn find_truncation_point(&mut self, index: usize, end: Offset) -> Result<(u32, Offset), LogError> {
+    fn find_truncated_batch(&mut self, index: usize, end: Offset) -> Result<(u32, Offset), LogError> {
         self.load_txn_index(index)?;
         // Damage below `end` stays. A shorter log would look intact, and lack committed records.
         if let Some(damage) = self.damage_in(end..end.next()).next() {

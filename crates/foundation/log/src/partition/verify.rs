@@ -289,13 +289,21 @@ impl Log {
             let Some(index) = self.segments.iter().position(|it| it.path(&self.dir) == *path) else {
                 return Err(error);
             };
-            let damage = self.find_damage(index, self.segment_end(index))?;
-            if !self.segments[index].has_other_damage(&damage) {
+            if !self.record_new_damage(index)? {
                 return Err(error);
             }
-            self.set_damage(index, damage)?;
         }
         scan(self)
+    }
+
+    /// Verifies segment `index` under the lock. Returns whether its damage has changed.
+    pub(super) fn record_new_damage(&mut self, index: usize) -> Result<bool, LogError> {
+        let damage = self.find_damage(index, self.segment_end(index))?;
+        let is_new = self.segments[index].has_other_damage(&damage);
+        if is_new {
+            self.set_damage(index, damage)?;
+        }
+        Ok(is_new)
     }
 
     fn set_damage(&mut self, index: usize, damage: Vec<Damage>) -> Result<(), LogError> {

@@ -29,6 +29,8 @@ pub fn retain(
     let (deletes, committed) = (state.settings.topic.cleanup.delete, state.replica.high_watermark());
     retention.uploads_promptly = uploads_promptly(plane, state);
     let (total, purged_end) = (remote_retention(state), removal_facts::purged_end(state));
+    // The followers would drop their copies too.
+    let differs = crate::integrity::differing_peer(state).is_some();
     let Some(log) = &mut state.log else { return Ok(0) };
     let manifest = &loaded.manifest;
     let uploaded = match is_planted!(UncopiedDeleted) {
@@ -47,7 +49,8 @@ pub fn retain(
     let sharing = presence::sharing(plane);
     let proposal =
         Proposal::Uploaded { end, verified_end: uploaded, is_shared: sharing == Sharing::Confirmed };
-    if !matches!(sharing, Sharing::Pending | Sharing::Renewing)
+    if !differs
+        && !matches!(sharing, Sharing::Pending | Sharing::Renewing)
         && let Ok(disposal) = decide(proposal, &evidence).disposal()
     {
         log.record_last_deleted_batch(end);

@@ -115,6 +115,9 @@ pub enum TieringError {
         "the last stable offset stays at {0}; look for an open transaction, or for fewer replicas in the ISR than min.insync.replicas"
     )]
     Unstable(Offset),
+    /// An upload would make this log replace one with other records.
+    #[error("the replica on broker {0} has other records; `kastle doctor` shows how to choose one")]
+    ReplicasDiffer(model::NodeId),
     /// The log cannot be read.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -135,7 +138,7 @@ impl TieringError {
             Self::Fenced { .. } => StallCause::Fenced,
             Self::Disabled(_) => StallCause::Disabled,
             Self::Unstable(_) => StallCause::Unstable,
-            Self::Log(_) | Self::Records(_) => StallCause::LocalLog,
+            Self::Log(_) | Self::Records(_) | Self::ReplicasDiffer(_) => StallCause::LocalLog,
             Self::NotLeader => return None,
         })
     }

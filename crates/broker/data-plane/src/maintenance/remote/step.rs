@@ -12,7 +12,7 @@ use model::{AgreedTime, LeaderEpoch, Millis, Offset, Timestamp};
 use tiering::names::{ObjectName, SegmentId};
 use tiering::{Manifest, RemoteEpochs, SegmentIndexError, UploadPolicy};
 
-use crate::integrity::verify;
+use crate::integrity::{confirm_difference, verify};
 use crate::maintenance::remote::manifest_writer::{ManifestWriter, TieringError};
 use crate::maintenance::remote::upload::{SegmentUpload, upload_segment};
 use crate::maintenance::remote::{follower, leader_epoch_of, local, location};
@@ -98,6 +98,9 @@ pub async fn run_step(
         }
         TieringAction::Delete(start) => delete(&writer, start).await?,
         TieringAction::Upload(segment_upload, epochs, revision) => {
+            if let Some(peer) = confirm_difference(plane, partition).await {
+                return Err(TieringError::ReplicasDiffer(peer));
+            }
             if !model::is_planted!(UploadUnverified) {
                 verify(plane, partition, segment_upload.end.plus(-1)..segment_upload.end).await?;
             }

@@ -328,7 +328,7 @@ fn a_wrong_epoch_cache_fails_checked_reads_only_until_a_verification() {
 
 #[test]
 fn the_last_batches_before_a_restart_are_cold_and_later_ones_are_not() {
-    let log = filled(&MemDisk::new(), 10_000);
+    let mut log = filled(&MemDisk::new(), 10_000);
     assert!(log.is_cached(Offset::new(38), 1_000, false));
     let mut log = restart(&log, checkpoint(&log));
     assert!(!log.is_cached(Offset::new(38), 1_000, false));

@@ -176,7 +176,7 @@ fn a_verification_rebuilds_a_missing_transaction_index_that_has_no_checksum() {
             if path.extension().is_some_and(|it| it == "txnindex")
                 || path.ends_with(crate::transactions::CHECKSUMS_FILE)
             {
-                disk::Disk::remove_file(&disk, &path).expect("it exists");
+                disk.remove_file(&path).expect("it exists");
             }
         }
         let mut log = restart(&log, checkpoint(&log));
@@ -192,4 +192,12 @@ fn a_cleaner_checkpoint_that_is_too_high_revives_no_key() {
     let mut log = restart(&log, RecoveryParams { first_dirty: Offset::new(4), ..checkpoint(&log) });
     clean_from(&mut log, 4, Offset::new(6), 5_000, LIMITS).expect("no fault");
     assert!(!show(&mut log).contains("a=1"));
+}
+
+#[test]
+fn the_loss_of_one_data_batch_aborts_no_transaction() {
+    let text = format!("9@0t: a=1, x={}, commit9", "1".repeat(100));
+    let mut log = restart(&damaged(&text, 1), RecoveryParams::default());
+    repair(&mut log, &mut [], RepairScope::AcceptLoss).expect("accepted");
+    assert_eq!(aborted(&mut log), []);
 }

@@ -103,3 +103,41 @@ fn only_an_epoch_that_nothing_confirms_can_be_rejected() {
     let mut log = restart(&log, checkpoint(&log));
     assert_eq!((verify(&mut log), log.latest_epoch()), (vec![(2, 4)], Some(LeaderEpoch::new(0))));
 }
+
+#[test]
+fn a_truncation_above_a_changed_header_keeps_the_batch_as_damage() {
+    let flips = [(7, 1), (7, 2), (7, 64), (11, 64), (15, 1), (26, 64)];
+    for ((byte, bits), offset) in flips.into_iter().flat_map(|it| [0, 2, 4].map(|offset| (it, offset))) {
+        for is_synced in [false, true] {
+            let disk = MemDisk::new();
+            let mut log = written(&disk, &[0; 4]);
+            if is_synced {
+                log.flush().expect("no fault");
+            }
+            inject(&disk, &mut log, offset, Fault::Flip(byte, bits));
+            log.truncate_to(Offset::new(6)).expect("no fault");
+            let found = verify(&mut log);
+            assert!(
+                found.iter().any(|it| (it.0..it.1).contains(&offset)),
+                "{byte} {bits} {offset}: {found:?}"
+            );
+            repair(&mut log, &mut [peer()], RepairScope::Ranges).expect("repaired");
+            assert_eq!(log.digest(range(0, 6)).expect("intact"), peer().digest(range(0, 6)).expect("intact"));
+        }
+    }
+}
+
+#[test]
+fn a_committed_segment_that_is_missing_after_a_kill_is_repaired_although_it_was_never_synced() {
+    for base in [0, 10] {
+        let disk = MemDisk::new();
+        let mut log = new_log(&disk, SEGMENT_BYTES);
+        (0..20).for_each(|it| append(&mut log, 2, it / 7).expect("no fault"));
+        disk.remove_file(&path(base)).expect("it exists");
+        let mut log = kill(&log, 40);
+        log.record_missing_start(Offset::ZERO).expect("no fault");
+        assert_eq!(verify(&mut log), [(base, base + 10)]);
+        repair(&mut log, &mut [peer()], RepairScope::Ranges).expect("repaired");
+        assert_contains(&mut log, 0, 40);
+    }
+}
