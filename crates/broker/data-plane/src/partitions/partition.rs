@@ -631,6 +631,10 @@ impl PartitionState {
             return Err(PartitionError::NotLeader);
         }
         if let Some(diverging) = divergence(log, params) {
+            if Some(diverging.epoch) < params.last_epoch {
+                // The follower would truncate all of that epoch, which a repair may need.
+                log.check_epochs_known(diverging.end)?;
+            }
             let high_watermark = leader.high_watermark();
             let log_start = log.start_offset();
             let diverging = Some(diverging);

@@ -88,6 +88,16 @@ impl Log {
         rebuilt.or_else(|| Some((epoch, self.end_of_records_without_epoch()?)))
     }
 
+    /// Fails if the batches just before `end` are damaged or may be lost. The checkpoint may be as incomplete as they are,
+    /// so it cannot show that an epoch did not start among them.
+    pub fn check_epochs_known(&mut self, end: Offset) -> Result<(), LogError> {
+        let last = end.plus(-1);
+        if last < self.start_offset {
+            return Ok(());
+        }
+        self.locate_across(last..end, 0, true, |_| false).map(drop)
+    }
+
     /// Returns the start of the first epoch if there are records below it. As in Kafka, every earlier epoch is
     /// taken to end there.
     fn end_of_records_without_epoch(&mut self) -> Option<Offset> {

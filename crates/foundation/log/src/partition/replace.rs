@@ -239,6 +239,13 @@ impl Log {
         Ok(())
     }
 
+    /// Returns the offsets whose transaction state must be rebuilt when the damage in `offsets` changes. A replay across
+    /// it may have rebuilt any later index, although the snapshots in between are right.
+    pub(super) fn offsets_to_rebuild(&self, offsets: Range<Offset>) -> Range<Offset> {
+        let was_replayed = self.damage_in(offsets.clone()).any(|it| it.unstable_from.is_some());
+        if was_replayed { offsets.start..self.end_offset.next() } else { offsets }
+    }
+
     /// Rebuilds the transaction indexes of the segments with `offsets`. Continues with later indexes, snapshots and the
     /// producer state until a snapshot agrees.
     fn rebuild_transactions(&mut self, offsets: &Range<Offset>) -> Result<(), LogError> {
@@ -430,7 +437,7 @@ impl Log {
             && (repair.check.expected.is_some() || !repair.kept.is_empty())
             && !old[0].damage.iter().any(Damage::affects_transactions);
         manifest.replacement = Some(Replacement {
-            offsets: if keeps_state { Range::default() } else { offsets },
+            offsets: if keeps_state { Range::default() } else { self.offsets_to_rebuild(offsets) },
             staged,
             obsolete,
         });

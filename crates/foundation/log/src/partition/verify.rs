@@ -69,9 +69,9 @@ impl Log {
         if self.segments[index].has_other_damage(&damage) {
             // The handle with the unsynced writes must report their errors before it is closed.
             super::listing::ignore_temporary(self.flush())?;
+            let offsets = self.offsets_to_rebuild(view.offsets.start..end);
             self.set_damage(index, damage)?;
             if affects_transactions {
-                let offsets = view.offsets.start..end;
                 self.manifest.contents.replacement = Some(Replacement { offsets, ..Replacement::default() });
             }
             self.store_damage()?;

@@ -69,3 +69,39 @@ fn an_active_segment_that_was_replaced_with_a_copy_is_repaired() {
         assert_eq!(read(3), read(2));
     });
 }
+
+#[test]
+fn a_leader_whose_partition_directory_is_an_older_backup_makes_no_follower_truncate() {
+    run(async {
+        let (mut cluster, id) = start(&[2, 3], "auto.leader.rebalance.enable=false\n").await;
+        cluster.stop(2).await;
+        let backup = cluster.disk(2).deep_copy();
+        cluster.boot(2).await;
+        let client = cluster.client(3).await;
+        wait_for_isr(&client, "t", "3 [2, 3]").await;
+        for offset in 3..6 {
+            assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(offset));
+        }
+        cluster.stop(3).await;
+        cluster.stop(2).await;
+        let (disk, dir) = (cluster.disk(2).clone(), Path::new(LOG));
+        disk.remove_dir_all(dir).and_then(|()| disk.create_dir_all(dir)).expect("no fault");
+        for (path, len) in backup.files().into_iter().filter(|(path, _)| path.starts_with(dir)) {
+            disk::write_atomically(&disk, &path, &read_file(&backup, &path, len).expect("it exists"))
+                .expect("no fault");
+        }
+        for node in [2, 3] {
+            cluster.boot(node).await;
+            sleep(Duration::from_secs(45)).await;
+        }
+        for node in [2, 3] {
+            let client = cluster.client(node).await;
+            for offset in 0..6 {
+                assert!(
+                    fetch(&client, id, offset, 0).await.contains(&format!("@{offset} a")),
+                    "{node} {offset}"
+                );
+            }
+        }
+    });
+}

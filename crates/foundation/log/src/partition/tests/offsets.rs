@@ -40,7 +40,7 @@ fn append_after_a_large_gap_is_retried_after_a_full_disk() {
 }
 
 #[test]
-fn truncation_into_a_batch_that_starts_below_its_segment_fails() {
+fn truncation_into_a_batch_that_starts_below_its_segment_records_damage() {
     let disk = MemDisk::new();
     let mut log = new_log(&disk, 100);
     for _ in 0..3 {
@@ -48,7 +48,6 @@ fn truncation_into_a_batch_that_starts_below_its_segment_fails() {
     }
     // The base offset 10 becomes 8.
     disk.flip(&Path::new(DIR).join(file_name(Offset::new(10), LOG_SUFFIX)), 7, 2).expect("it exists");
-    let error = log.truncate_to(Offset::new(12)).expect_err("the batch is corrupt");
-    assert!(error.to_string().contains("starts at offset 8, below its segment"), "{error}");
-    assert_eq!((log.end_offset().get(), log.segment_count()), (30, 3));
+    log.truncate_to(Offset::new(12)).expect("no other fault");
+    assert!(matches!(&log.damage()[..], [it] if it.offsets == (Offset::new(10)..Offset::new(12))));
 }

@@ -201,3 +201,16 @@ fn the_loss_of_one_data_batch_aborts_no_transaction() {
     repair(&mut log, &mut [], RepairScope::AcceptLoss).expect("accepted");
     assert_eq!(aborted(&mut log), []);
 }
+
+#[test]
+fn the_repair_of_a_marker_corrects_the_later_segments_that_recovery_replayed() {
+    for (text, expected) in [
+        ("9@0t: a=1, commit9 / x=1 / 9@1t: b=1, abort9 / z=1", vec![(3, 4)]),
+        ("9@0t: a=1, commit9 / x=1 / z=1", vec![]),
+    ] {
+        let mut log = restart(&damaged(text, 1), RecoveryParams::default());
+        repair(&mut log, &mut [intact(text)], RepairScope::Ranges).expect("repaired");
+        assert_eq!(aborted(&mut log), expected);
+        assert_eq!(log.last_stable_offset(log.end_offset()), log.end_offset());
+    }
+}
