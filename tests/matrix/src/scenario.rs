@@ -226,6 +226,8 @@ impl<T: Testbed> Scenario<T> {
             }
             // Unlike uneven load, a lost broker moves every partition.
             Event::BalancerMove => {
+                // Until the others have rejoined the ISR, it may have the only log that is known to be complete.
+                sleep(DETECTION).await;
                 self.bed.stop(REPLACED).await?;
                 self.clients.configure("", "balancer.mode", "automatic").await?;
                 sleep(DETECTION).await;

@@ -44,6 +44,8 @@ pub struct CopyState {
     pub revision: i64,
     /// Whether its transaction state includes the damaged batches.
     pub knows_outcomes: bool,
+    /// Whether it runs Kafka or an earlier release, which report neither their damage nor their compaction.
+    pub is_outdated: bool,
 }
 
 /// A copy that a repair may read.
@@ -174,7 +176,8 @@ impl DamagedSegment {
         let own = self.log.intact.difference(&self.log.lost);
         let loses_records = copies.iter().any(|(_, it)| !it.lost.intersection(&own).is_empty());
         let offsets = peer.intact.intersection(&confirmed(peer).into());
-        let is_complete = source != SourceId::Remote && needed.difference(&offsets).is_empty();
+        let is_complete =
+            source != SourceId::Remote && !peer.is_outdated && needed.difference(&offsets).is_empty();
         // The log extends the range to the end of a batch or of damage.
         let offsets = (self.log_start..Offset::new(i64::MAX)).into();
         (applies && is_complete && !loses_records).then(|| RepairPlan {
@@ -189,6 +192,7 @@ impl DamagedSegment {
 
     fn with_loss(&self, sources: &[RepairSource]) -> Option<RepairPlan> {
         let (damage, mut copies) = (self.damage(), available(sources));
+        copies.retain(|(_, it)| !it.is_outdated);
         // A follower that has fetched the gap does not know its cause.
         copies.sort_by_key(|(_, it)| it.lost.intersection(&damage).is_empty());
         let lost: OffsetSet = copies.iter().flat_map(|(_, it)| it.lost.ranges().to_vec()).collect();

@@ -233,7 +233,7 @@ impl Verifier {
             }
             return;
         }
-        if self.has_isolated_epoch(&header, following) {
+        if self.has_wrong_epoch(&header, following) {
             return;
         }
         if follows_damage {
@@ -267,14 +267,20 @@ impl Verifier {
             }
     }
 
-    /// Whether an unlisted batch is between two of one other epoch. Old Kafka releases wrote -1 for an unknown epoch.
-    fn has_isolated_epoch(&self, header: &BatchHeader, following: Option<BatchHeader>) -> bool {
-        let Some(((last, _), following)) = self.last.zip(following) else { return false };
-        let (before, own) = (last.header.leader_epoch, header.leader_epoch);
-        header.base_offset >= self.check.covered_end()
-            && before == following.leader_epoch
-            && before != own
-            && ![before.get(), own.get()].contains(&-1)
+    /// Whether the epoch of an unlisted batch is out of order, and both neighbors or the cache show that it is the wrong
+    /// one. Old Kafka releases wrote -1 for an unknown epoch.
+    fn has_wrong_epoch(&self, header: &BatchHeader, following: Option<BatchHeader>) -> bool {
+        let epoch_of =
+            |it: &BatchHeader| Some(it.leader_epoch).filter(|epoch| epoch.get() != -1 && !it.is_legacy());
+        let Some(own) = epoch_of(header).filter(|_| header.base_offset >= self.check.covered_end()) else {
+            return false;
+        };
+        let before = self.last.and_then(|(last, _)| epoch_of(&last.header));
+        let after = following.as_ref().and_then(epoch_of);
+        let is_misordered = before > Some(own) || after.is_some_and(|it| it < own);
+        let cached = self.view.epochs.epoch_for_offset(header.last_offset());
+        is_misordered
+            && (before == after || cached.is_some_and(|it| it != own && [before, after].contains(&cached)))
     }
 
     fn accept(&mut self, batch: FileBatch, first: Offset) {

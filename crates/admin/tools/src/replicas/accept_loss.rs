@@ -70,7 +70,9 @@ async fn print_trash_copies(cluster: &mut ClusterClient, topic: &str, partition:
         ));
     }
     for broker in listing.unreachable {
-        print_note(format_args!("warning: the trash of broker {broker} was not searched for copies"));
+        print_note(format_args!(
+            "warning: broker {broker} is unreachable; its replicas and its trash may have these records"
+        ));
     }
 }
 

@@ -149,6 +149,7 @@ pub fn copy_state(read: &RepairSourceRead) -> CopyState {
         tombstone_end: offset(read.tombstone_end),
         revision: read.revision,
         knows_outcomes: read.knows_outcomes,
+        is_outdated: false,
     }
 }
 

@@ -24,6 +24,7 @@ use wire::api::ListenerKind;
 use super::local::copy_state;
 use crate::integrity::peer_fetch::{FetchedBatches, READ_TIMEOUT, fetch, valid_prefix};
 use crate::maintenance::remote::location;
+use crate::partitions::integrity::WHOLE_LOG;
 use crate::partitions::partition::PartitionKey;
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::PartitionObjects;
@@ -207,10 +208,17 @@ async fn query_replica(
             Ok((SourceReader::Replica(connection, Range::default()), copy_state(&read)))
         }
         Ok(_) => Err("another node has its address".to_owned()),
-        // It may have any offset, and none is confirmed, so only a repair with a digest reads it.
+        // It may have any offset. It serves only committed records, which in the ISR are the leader's.
         Err(error) if error.is_unsupported() => {
-            let intact = (Offset::ZERO..Offset::new(i64::MAX)).into();
-            Ok((SourceReader::Fetch(connection), CopyState { intact, ..CopyState::default() }))
+            let is_in_isr = image.partition(key.0, key.1).is_some_and(|it| it.isr.contains(&node));
+            let confirmed_end = if is_in_isr { WHOLE_LOG.end } else { Offset::ZERO };
+            let state = CopyState {
+                intact: WHOLE_LOG.into(),
+                confirmed_end,
+                is_outdated: true,
+                ..CopyState::default()
+            };
+            Ok((SourceReader::Fetch(connection), state))
         }
         Err(error) => Err(text(error)),
     }

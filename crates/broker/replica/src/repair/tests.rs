@@ -20,7 +20,12 @@ fn copy(text: &str) -> CopyState {
         }
     }
     let intact = OffsetSet::from(start..end).difference(&state.damage);
-    CopyState { intact, knows_outcomes: !text.contains("recovered"), ..state }
+    CopyState {
+        intact,
+        knows_outcomes: !text.contains("recovered"),
+        is_outdated: text.contains("outdated"),
+        ..state
+    }
 }
 
 fn sources(peers: &[&str]) -> Vec<RepairSource> {
@@ -68,6 +73,11 @@ fn ranges_come_from_the_copies_that_have_them() {
 fn an_unconfirmed_copy_needs_a_digest() {
     check("damage=12..16", &["confirmed=0"], "ranges 1");
     check("damage=12..16 unverified", &["confirmed=0"], "");
+}
+
+#[test]
+fn an_outdated_copy_supplies_ranges_but_no_compacted_part() {
+    check("damage=12..16 compacted=20 cleaner unverified", &["outdated"], "ranges 1");
 }
 
 #[test]

@@ -254,6 +254,7 @@ impl Log {
         let mut check = SummaryCheck::new(self.segments[last].base_offset, None);
         let position = self.cursor_from(last, LogSegment::last_offset_entry).map(|it| it.position());
         match position.and_then(|position| self.scan(last, position, None, &mut check)) {
+            Ok(None) if check.has_decreasing_epochs => {}
             Ok(None) if summary.is_none_or(|it| it.end == self.end_offset && self.epochs == epochs) => {
                 return Ok(true);
             }

@@ -115,3 +115,18 @@ fn a_renamed_segment_is_missing_and_hides_no_records() {
     assert!(read_at(&mut log, 14).is_err());
     assert!(damage(&log).contains(&(20, 30)));
 }
+
+#[test]
+fn an_epoch_that_is_out_of_order_is_damage_without_a_digest() {
+    for offset in [10, 12, 14, 20, 30, 34] {
+        let disk = MemDisk::new();
+        let mut log = filled(&disk, SEGMENT_BYTES);
+        inject(&disk, &mut log, offset, Fault::Flip(12, 32));
+        disk.remove_file(&log.dir.join(MANIFEST_FILE)).expect("exists");
+        let mut log =
+            restart(&log, RecoveryParams { synced_prefix: None, clean_shutdown: true, ..checkpoint(&log) });
+        assert_eq!(log.latest_epoch(), Some(LeaderEpoch::new(2)), "{offset}");
+        assert_eq!(verify(&mut log), [(offset, offset + 2)]);
+        repair(&mut log, &mut [peer()], RepairScope::Ranges).expect("repaired");
+    }
+}
