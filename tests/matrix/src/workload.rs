@@ -171,6 +171,9 @@ impl Workload {
             self.sequence += 1;
         }
         let (key, value) = (Some(key.as_bytes()), value.as_deref().map(str::as_bytes));
+        // A mirrored topic compacts only records that are 10 minutes old.
+        let age_ms = if self.case.kind == TopicKind::Mirrored { 900_000 } else { 0 };
+        let timestamp = Timestamp::new(timestamp.get() - age_ms);
         builder.push(&NewRecord { timestamp, key, value, ..NewRecord::default() });
         let mut bytes = Vec::new();
         builder.finish(&mut bytes).expect("no codec");
