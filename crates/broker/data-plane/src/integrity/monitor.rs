@@ -91,8 +91,8 @@ fn check(plane: &PlaneState, partition: &Partition) {
     let unstable = log.producers().first_open_transaction();
     drop(state);
     // A corrupt header can open a transaction, and no `read_committed` consumer then reads that batch.
-    if let Some(start) = unstable.filter(|it| partition.is_read_suspect(*it..last.next(), 0)) {
-        plane.suspect(partition.key, start);
+    if let Some(suspect) = unstable.and_then(|it| partition.check_read(it..last.next(), 0)) {
+        plane.suspect_range(partition.key, suspect);
     }
     if !loses_appends() {
         return;

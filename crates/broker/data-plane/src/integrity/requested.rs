@@ -111,10 +111,12 @@ pub async fn verify_sample(plane: &Arc<PlaneState>) {
             let owner = partition.clone();
             let check = move || {
                 owner.prefetch(|outline| outline.prefetch(offset, FETCH_BYTES, false));
-                owner.is_read_suspect(offset..WHOLE_LOG.end, FETCH_BYTES)
+                owner.check_read(offset..WHOLE_LOG.end, FETCH_BYTES)
             };
-            if total < SAMPLE_BYTES_MAX / 2 && plane.options.blocking.run(check).await {
-                plane.suspect(partition.key, offset);
+            if total < SAMPLE_BYTES_MAX / 2
+                && let Some(suspect) = plane.options.blocking.run(check).await
+            {
+                plane.suspect_range(partition.key, suspect);
                 plane.integrity.wait_until_verified(partition.key).await;
             }
             let size = partition.peek().log.as_ref().map_or(0, Log::size_bytes);

@@ -202,14 +202,17 @@ impl Partition {
         self.peek().log.as_ref().map_or(Ok(()), |log| log.check_gaps_decided(offsets))
     }
 
-    /// Whether a read shows signs of unknown damage. Blocks on the file system, unless the read is cached.
-    pub fn is_read_suspect(&self, offsets: Range<Offset>, bytes_max: usize) -> bool {
-        let bytes_max = bytes_max.min(CHECKED_BYTES_MAX);
-        let check = self.peek().log.as_mut().map(|log| log.begin_read_check(offsets, bytes_max));
+    /// Checks a read, and returns the offsets to verify before it is served. Blocks on the file system, unless the read is
+    /// cached.
+    pub fn check_read(&self, offsets: Range<Offset>, bytes_max: usize) -> Option<Range<Offset>> {
+        let from = offsets.start;
+        let check = self.peek().log.as_mut()?.begin_read_check(offsets, bytes_max.min(CHECKED_BYTES_MAX));
         match check {
-            Some(Ok(Some(check))) => !check.passes(),
-            Some(Err(error @ (LogError::Corrupt { .. } | LogError::Io { .. }))) => !error.is_exhausted(),
-            _ => false,
+            Ok(check) => check?.suspect_offsets(),
+            Err(error @ (LogError::Corrupt { .. } | LogError::Io { .. })) if !error.is_exhausted() => {
+                Some(from..from.next())
+            }
+            Err(_) => None,
         }
     }
 }

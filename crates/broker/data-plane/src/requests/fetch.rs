@@ -171,10 +171,11 @@ impl ColdRead {
         let key = partition.key;
         let load = move || {
             partition.prefetch(|outline| outline.prefetch(at.offset, at.bytes_max, at.is_read_committed));
-            (is_consumer || is_repeated) && partition.is_read_suspect(at.offset..WHOLE_LOG.end, at.bytes_max)
+            (is_consumer || is_repeated)
+                .then(|| partition.check_read(at.offset..WHOLE_LOG.end, at.bytes_max))?
         };
-        if plane.options.blocking.run(load).await {
-            plane.suspect(key, at.offset);
+        if let Some(suspect) = plane.options.blocking.run(load).await {
+            plane.suspect_range(key, suspect);
             if is_consumer {
                 let _ = tokio::time::timeout(VERIFY_WAIT_MAX, plane.integrity.wait_until_verified(key)).await;
             }
@@ -396,7 +397,7 @@ impl FetchContext {
         let Some(slice) = out.records.as_ref().filter(|_| self.reader.is_none()) else { return false };
         self.plane.integrity.admits_read_check(now, slice.len)
             && (slice.len > INLINE_CHECK_BYTES_MAX
-                || partition.is_read_suspect(offset..out.high_watermark, slice.len))
+                || partition.check_read(offset..out.high_watermark, slice.len).is_some())
     }
 
     fn failed_read(

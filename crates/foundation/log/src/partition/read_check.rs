@@ -1,6 +1,7 @@
 //! Checks the batches of a read without the log's lock: their CRCs, and their offsets, which the CRC omits.
 //!
-//! Each batch must end where the next one starts, unless the log has gaps there.
+//! Each batch must end where the next one starts, unless the log has gaps there. Transactional batches also need verified
+//! segments, because nothing else shows that a transaction index of Kafka is missing.
 
 use std::ops::Range;
 
@@ -11,6 +12,9 @@ use crate::error::LogError;
 use crate::partition::Log;
 use crate::partition::read::FileSlice;
 
+/// The distance from a transactional batch within which its marker is expected, apart from the next segment.
+const TRANSACTION_BYTES: u64 = 256 << 20;
+
 /// A located read.
 pub struct ReadCheck {
     slice: FileSlice,
@@ -20,6 +24,10 @@ pub struct ReadCheck {
     following_bytes: usize,
     /// The offset after those batches.
     following_end: Offset,
+    /// The requested offset.
+    from: Offset,
+    /// The unverified segments that may have the markers of the batches.
+    unverified: Option<Range<Offset>>,
 }
 
 impl Log {
@@ -41,15 +49,43 @@ impl Log {
             following_bytes: damage.map_or(segment.size, |it| it.span.start).saturating_sub(slice_end)
                 as usize,
             following_end: damage.map_or(self.segment_end(index), |it| it.offsets.start),
+            from: offsets.start,
+            unverified: self.unverified_from(index),
         }))
+    }
+
+    /// Returns the offsets of the nearby segments from `first` on that no verification has read.
+    fn unverified_from(&self, first: usize) -> Option<Range<Offset>> {
+        let (mut found, mut bytes): (Option<Range<Offset>>, u64) = (None, 0);
+        for (index, segment) in self.segments.iter().enumerate().skip(first) {
+            let is_undecided = segment.gap_hold.as_ref().is_some_and(|it| it.undecided.is_some());
+            if segment.size > 0 && segment.summary.is_none() && segment.damage.is_empty() && !is_undecided {
+                found = Some(found.map_or(segment.base_offset, |it| it.start)..self.segment_end(index));
+            }
+            bytes += if index > first { u64::from(segment.size) } else { 0 };
+            if bytes >= TRANSACTION_BYTES {
+                break;
+            }
+        }
+        found
     }
 }
 
 impl ReadCheck {
-    /// Reads the batches and the header after them. A concurrent truncation can make the check fail too.
-    pub fn passes(&self) -> bool {
+    /// Reads the batches, and returns the offsets to verify before they are served. A concurrent truncation can make them
+    /// suspect too.
+    pub fn suspect_offsets(self) -> Option<Range<Offset>> {
         let len = self.slice.len + self.following_bytes.min(HEADER_BYTES);
-        let Ok(bytes) = (FileSlice { len, ..self.slice.clone() }).read() else { return false };
+        match (FileSlice { len, ..self.slice.clone() }).read() {
+            Ok(bytes) if self.are_valid(&bytes) => self.unverified.filter(|_| {
+                Batches::new(&bytes).map_while(Result::ok).any(|it| it.header.is_transactional())
+            }),
+            _ => Some(self.from..self.from.next()),
+        }
+    }
+
+    /// Checks the batches and the header after them.
+    fn are_valid(&self, bytes: &[u8]) -> bool {
         let (batches, following) = bytes.split_at(self.slice.len);
         let mut previous_end = None;
         for batch in Batches::new(batches) {

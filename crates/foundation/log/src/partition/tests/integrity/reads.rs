@@ -3,7 +3,8 @@
 use super::*;
 
 fn passes(log: &mut Log, from: i64, bytes_max: usize) -> bool {
-    log.begin_read_check(range(from, 40), bytes_max).is_ok_and(|it| it.expect("a batch").passes())
+    log.begin_read_check(range(from, 40), bytes_max)
+        .is_ok_and(|it| it.expect("a batch").suspect_offsets().is_none())
 }
 
 #[test]
