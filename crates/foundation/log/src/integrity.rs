@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 
 pub use crate::damage::{Damage, DamageCause, Gap};
 pub use crate::dirs::log_dir::{INTENTS_FILE, MANIFEST_FILE};
-pub use crate::partition::ReadCheck;
 pub use crate::prefixes::{self, SyncedPrefix};
 pub use crate::repair::{Repair, RepairError, RepairRead, RepairScope, RepairStep};
 use crate::segment::{LOG_SUFFIX, file_name};
