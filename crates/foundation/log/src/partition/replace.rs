@@ -242,7 +242,9 @@ impl Log {
     /// Returns the offsets whose transaction state must be rebuilt when the damage in `offsets` changes. A replay across
     /// it may have rebuilt any later index, although the snapshots in between are right.
     pub(super) fn offsets_to_rebuild(&self, offsets: Range<Offset>) -> Range<Offset> {
-        let was_replayed = self.damage_in(offsets.clone()).any(|it| it.unstable_from.is_some());
+        // Damage without bytes was a gap, which a replay may have crossed before it was decided.
+        let was_replayed =
+            self.damage_in(offsets.clone()).any(|it| it.unstable_from.is_some() || it.span.is_empty());
         if was_replayed { offsets.start..self.end_offset.next() } else { offsets }
     }
 

@@ -482,10 +482,11 @@ impl Log {
         mut on_abort: impl FnMut(usize, AbortedTxn),
     ) -> Result<(), LogError> {
         for index in self.segment_index(from)..=last {
+            let mut damage = self.segments[index].damage.partition_point(|it| it.offsets.end <= from);
             if self.segments[index].size == 0 || from >= self.end_offset {
+                self.replay_damage(producers, (index, &mut damage), u32::MAX)?;
                 continue;
             }
-            let mut damage = self.segments[index].damage.partition_point(|it| it.offsets.end <= from);
             let mut cursor = self.cursor_from(index, |segment| segment.floor_by_offset(from))?;
             while let Some(file_batch) =
                 cursor.next().map_err(|error| self.scan_error(&self.segments[index], error))?

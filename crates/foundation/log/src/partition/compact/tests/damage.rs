@@ -214,3 +214,17 @@ fn the_repair_of_a_marker_corrects_the_later_segments_that_recovery_replayed() {
         assert_eq!(log.last_stable_offset(log.end_offset()), log.end_offset());
     }
 }
+
+#[test]
+fn the_repair_of_an_emptied_segment_restores_the_outcome_of_its_marker() {
+    let (disk, text) = (MemDisk::new(), "9@0t: a=1 / commit9 / x=1 / 9@1t: b=1, abort9 / z=1");
+    let mut log = build(&disk, text, Codec::None);
+    log.flush().expect("no fault");
+    inject(&disk, &mut log, 1, Fault::Truncated(0));
+    disk.remove_file(&log.dir.join(crate::integrity::MANIFEST_FILE)).expect("it exists");
+    let params = RecoveryParams { was_killed: true, high_watermark: log.end_offset(), ..Default::default() };
+    let mut log = restart(&log, params);
+    assert!(log.read_committed(Offset::ZERO, 1_000, log.end_offset(), true).is_err());
+    repair(&mut log, &mut [intact(text)], RepairScope::Ranges).expect("repaired");
+    assert_eq!(aborted(&mut log), [(3, 4)]);
+}
