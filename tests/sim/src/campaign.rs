@@ -225,6 +225,7 @@ fn needs_tiering(mutant: Mutant) -> bool {
             | Mutant::RemoteContentAssumed
             | Mutant::RecoveredTieringPurged
             | Mutant::UploadsAssumedPresent
+            | Mutant::UploadsAssumedIntact
             | Mutant::UploadUnverified
             | Mutant::UnsyncedSegmentListed
     )
@@ -237,6 +238,7 @@ fn required_action(mutant: Mutant) -> Option<OperatorAction> {
         Mutant::MissingDirServedEmpty => OperatorAction::DiskOmitted,
         Mutant::LeaderlessElrCleared | Mutant::RejectedBatchOvertaken => OperatorAction::MinIsr,
         Mutant::UploadsAssumedPresent => OperatorAction::StoreRolledBack,
+        Mutant::UploadsAssumedIntact => OperatorAction::StoreDamaged,
         Mutant::UncleanElectsFirstReplica | Mutant::UncleanElectionForgotten => {
             OperatorAction::UncleanElection
         }

@@ -173,6 +173,8 @@ mutants! {
     UncleanElectionForgotten,
     /// Local retention assumes that the leader's own uploads are still in the remote storage.
     UploadsAssumedPresent,
+    /// Local retention reads only the index of a remote segment.
+    UploadsAssumedIntact,
     /// A batch is accepted although the producer's previous one on its connection was just rejected.
     RejectedBatchOvertaken,
     /// The logs of a deleted topic are deleted without a trash entry.

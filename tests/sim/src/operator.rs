@@ -174,7 +174,9 @@ impl<'a> Operator<'a> {
             OperatorAction::MetadataOmitted => Ok(Box::pin(self.omit_metadata()).await),
             OperatorAction::NodeRestored => Ok(Box::pin(self.restore_node()).await),
             OperatorAction::ClusterRestored => Box::pin(self.restore_cluster()).await.map(|()| true),
-            OperatorAction::StoreRolledBack => Box::pin(self.roll_back_store()).await,
+            OperatorAction::StoreRolledBack | OperatorAction::StoreDamaged => {
+                Box::pin(self.damage_store(action)).await
+            }
             OperatorAction::MachinesLost => Box::pin(self.lose_machines()).await.map(|()| true),
             OperatorAction::MetadataLost => Box::pin(self.lose_metadata()).await.map(|()| true),
             OperatorAction::TopicDeleted

@@ -114,6 +114,7 @@ fn bugs_that_need_an_operator_are_caught() {
         Mutant::RecoveryElectsCopy,
         Mutant::UncleanElectionForgotten,
         Mutant::UploadsAssumedPresent,
+        Mutant::UploadsAssumedIntact,
         Mutant::RejectedBatchOvertaken,
     ];
     assert_all_caught(&mutants, &campaign);

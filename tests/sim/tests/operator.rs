@@ -24,7 +24,7 @@ fn effects(action: OperatorAction) -> &'static [Event] {
         OperatorAction::TopicDeleted => &[Event::TopicRestored],
         OperatorAction::RetentionTypo | OperatorAction::RecordsDeleted => &[Event::RestoredInPlace],
         OperatorAction::TrashPurged => &[Event::TrashErased],
-        OperatorAction::MetadataLost | OperatorAction::StoreRolledBack => {
+        OperatorAction::MetadataLost | OperatorAction::StoreRolledBack | OperatorAction::StoreDamaged => {
             &[Event::ConfigChanged, Event::LocalStartAdvanced]
         }
     }

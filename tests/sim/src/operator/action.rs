@@ -27,6 +27,8 @@ kinds! {
     ClusterRestored = "cluster-restored",
     /// The remote storage loses the latest segments of a partition, whose records are still in its local log.
     StoreRolledBack = "store-rolled-back",
+    /// A bit flips in remote segments whose records are still in the local log.
+    StoreDamaged = "store-damaged",
     /// Most voters' machines are lost, and the quorum is recovered with or without copies of their disks.
     MachinesLost = "machines-lost",
     /// All metadata logs are lost, and the quorum is recovered from a backup that is older than a topic.

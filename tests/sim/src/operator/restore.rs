@@ -6,6 +6,7 @@ use model::{NodeId, TopicPartition};
 use tokio::time::Instant;
 use world::disk::TornWrites;
 
+use super::OperatorAction;
 use super::configs::{SMALL_SEGMENTS, TIERING_ON};
 use super::{Operator, Step, inventory};
 
@@ -59,8 +60,8 @@ impl Operator<'_> {
         Some(sole_copies)
     }
 
-    /// Removes the segments that a partition uploaded while it had no local retention, and then turns that on again.
-    pub(super) async fn roll_back_store(&mut self) -> Result<bool, String> {
+    /// Removes or corrupts the segments that a partition uploaded while it had no local retention, and then turns that on again.
+    pub(super) async fn damage_store(&mut self, action: OperatorAction) -> Result<bool, String> {
         let Some(partition) = self.rng.choice(self.partitions()).filter(|_| self.cluster.spec.tiered) else {
             return Ok(false);
         };
@@ -80,11 +81,16 @@ impl Operator<'_> {
         self.pause(2_000, 3_000).await;
         let snapshot_time = Instant::now();
         self.pause(2_000, 6_000).await;
-        self.note(format!("rolls back the remote segments of {partition}"));
+        self.note(format!("{action}: the latest remote segments of {partition}"));
         let store = self.cluster.store.client("administrator");
         for object in inventory::objects(&self.cluster, &partition) {
-            if object.at > snapshot_time && object.name.ends_with(".segment") {
+            if object.at <= snapshot_time || !object.name.ends_with(".segment") {
+                continue;
+            }
+            if action == OperatorAction::StoreRolledBack {
                 store.remove(&object.name).await.expect("the remote storage is healthy");
+            } else if self.rng.bool() {
+                self.cluster.store.flip_bit(&object.name, self.rng.usize(..object.content.len()));
             }
         }
         self.alter(topic, TIERING_ON).await;

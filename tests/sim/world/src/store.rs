@@ -168,6 +168,16 @@ impl SimStore {
         }
     }
 
+    /// Flips a bit in byte `position` of an object.
+    pub fn flip_bit(&self, name: &str, position: usize) {
+        let mut state = self.lock();
+        for content in state.names.get_mut(name).into_iter().flatten().filter_map(|it| it.content.as_mut()) {
+            let mut bytes = content.to_vec();
+            bytes[position] ^= 1;
+            *content = bytes.into();
+        }
+    }
+
     /// Clears all faults. Requests that timed out may still take effect.
     pub fn heal(&self) {
         let mut state = self.lock();

@@ -36,7 +36,7 @@ use records::batch::Batches;
 use remote_storage::RemoteStorage;
 use removal::{Permit, Reason};
 use tiering::{Manifest, RemoteRestore};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use crate::partitions::remote::cache::CacheLookup;
 pub use crate::partitions::remote::cache::{CachedPiece, Download, DownloadSpan, RemoteCache};
@@ -44,6 +44,9 @@ pub use crate::partitions::remote::objects::PartitionObjects;
 pub use crate::partitions::remote::peers::{PeerEvidence, PresenceState};
 pub use crate::partitions::remote::stats::{RemoteInspection, RemoteLogTotals, RemoteMetrics};
 pub use crate::partitions::remote::writes::{PendingManifest, RemoteWrites};
+
+/// The concurrent downloads with which a broker verifies remote segments.
+pub const VERIFY_REQUESTS_MAX: usize = 16;
 
 /// The topic ID and partition index.
 type Key = (TopicId, PartitionIndex);
@@ -71,6 +74,8 @@ pub struct RemoteLogManager {
     pub copiers: AtomicUsize,
     /// `remote.log.reader.threads`.
     pub readers: AtomicUsize,
+    /// See [`VERIFY_REQUESTS_MAX`].
+    pub verify_requests: Semaphore,
     /// Whether `retention.ms` and `retention.bytes` wait for the first retention check.
     pub is_retention_paused: AtomicBool,
     /// Held while this broker binds the cluster to its location.
@@ -165,6 +170,7 @@ impl RemoteLogManager {
             has_scheduled: Notify::new(),
             copiers: AtomicUsize::new(1),
             readers: AtomicUsize::new(1),
+            verify_requests: Semaphore::new(VERIFY_REQUESTS_MAX),
             is_retention_paused: AtomicBool::new(false),
             binding_lock: tokio::sync::Mutex::default(),
             presence: Mutex::default(),

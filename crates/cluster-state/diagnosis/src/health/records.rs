@@ -39,7 +39,7 @@ const FAULTS: [(i8, &str, &str); 10] = [
     (
         fault_kind::REMOTE_DIVERGED,
         "remote-segments-diverged",
-        "has remote segments that are not served, because they diverge from its log",
+        "has remote segments that are not served, because they diverge from its log, or because one was missing or damaged",
     ),
     (
         fault_kind::TIERING_UNSET,
@@ -242,7 +242,8 @@ fn fault_fix(cluster: &ClusterObservation, node: &NodeObservation, fault: &Repli
             "repair the access to the remote storage, or restore that object from a backup or an earlier version{skip}"
         ),
         (fault_kind::REMOTE_DIVERGED, _) => {
-            "if you need those records, copy the segments out of the remote storage before retention deletes them. `kastle log dump` reads them".to_owned()
+            "the leader uploads its own records again. If you need the diverged ones, copy the segments out of the remote \
+             storage before retention deletes them. `kastle log dump` reads them".to_owned()
         }
         (fault_kind::REPLICAS_DIFFER, _) => format!(
             "keep all replicas, and do not reassign the partition yet: each may have the only copy of some records. Copy \

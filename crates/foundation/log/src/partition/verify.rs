@@ -220,7 +220,8 @@ impl Log {
         segments.flat_map(|it| &it.damage).filter(move |it| it.overlaps(&offsets))
     }
 
-    pub(super) fn check_undamaged(&self, offsets: Range<Offset>) -> Result<(), LogError> {
+    /// Fails if any of `offsets` is known to be damaged.
+    pub fn check_undamaged(&self, offsets: Range<Offset>) -> Result<(), LogError> {
         self.damage_in(offsets.start.max(self.start_offset)..offsets.end)
             .next()
             .map_or(Ok(()), |it| Err(self.damage_error(it)))

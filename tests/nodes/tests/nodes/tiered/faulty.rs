@@ -32,6 +32,8 @@ pub enum Fault {
     WritesFail(&'static str),
     /// Writes of names with this suffix return success, and are dropped.
     WritesVanish(&'static str),
+    /// Reads of the start of an object return zeros.
+    ReadsZeros,
     /// The deletion of a folder fails after it has removed the manifests of partition 0.
     ClearsPartly,
     /// No request returns.
@@ -83,6 +85,9 @@ impl RemoteStorage for FaultyStore {
     }
 
     async fn read(&self, name: &str, range: Range<u64>) -> io::Result<Bytes> {
+        if range.start == 0 && matches!(self.fault().await, Fault::ReadsZeros) {
+            return Ok(vec![0; range.end as usize].into());
+        }
         self.inner.read(&self.resolve(name).await, range).await
     }
 

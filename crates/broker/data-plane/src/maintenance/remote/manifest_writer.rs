@@ -20,6 +20,7 @@ mod gap;
 mod history;
 mod restored;
 mod unlisted;
+mod verify;
 
 use std::collections::BTreeSet;
 use std::io;

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{LeaderEpoch, Millis};
+use model::{LeaderEpoch, Millis, Offset};
 use tiering::Manifest;
 use tiering::names::{ManifestGeneration, SegmentId};
 
@@ -34,6 +34,8 @@ pub struct RemoteWrites {
     discarded: VecDeque<SegmentId>,
     /// The stored segments that were in a manifest which the leader of this epoch has read or committed.
     known: (LeaderEpoch, BTreeSet<SegmentId>),
+    /// The start of the last remote records that the leader of this epoch found invalid, and how often it did.
+    replaced: ((LeaderEpoch, Offset), u32),
     /// The time of the next attempt to read unlisted segments after a failure, and the backoff before it.
     pub adoption_retry: Option<(Millis, Duration)>,
 }
@@ -63,6 +65,13 @@ impl RemoteWrites {
             self.known = (epoch, BTreeSet::new());
         }
         &mut self.known.1
+    }
+
+    /// Records that the remote records from `start` on must be uploaded again. Returns how often that has happened.
+    pub fn count_replacement(&mut self, epoch: LeaderEpoch, start: Offset) -> u32 {
+        let earlier = if self.replaced.0 == (epoch, start) { self.replaced.1 } else { 0 };
+        self.replaced = ((epoch, start), earlier.saturating_add(1));
+        self.replaced.1
     }
 
     /// Records that a manifest is committed.

@@ -5,7 +5,7 @@
 //! The other records stay in the manifest as diverged.
 //!
 //! A new leader compares only the last chunk that overlaps its log, so that a failover stays cheap. It compares the
-//! rest just before retention deletes it. Followers delete only what their leader has deleted.
+//! rest [just before retention deletes it](super::verify). Followers delete only what their leader has deleted.
 
 use std::io;
 use std::ops::Range;
@@ -19,23 +19,8 @@ use tiering::{Listing, LocalLog, Manifest, RecoveredSegment, RemoteEpochs, Remot
 
 use super::{ManifestWriter, TieringError};
 use crate::partitions::partition::Partition;
-use crate::partitions::remote::LoadedManifest;
 
 impl ManifestWriter<'_> {
-    /// Compares the remote segment at `from` with the log, and commits a new manifest if they differ. Of this leader's
-    /// own upload only the index is read, which shows that the object has not been removed or rolled back.
-    pub async fn verify(&self, loaded: LoadedManifest, from: Offset) -> Result<LoadedManifest, TieringError> {
-        let segment = *loaded.manifest.find(from).expect("only uploaded offsets are verified");
-        let inherited = from..self.partition.peek().remote.inherited_end;
-        let Some(at) = self.first_difference(&segment, inherited).await? else {
-            self.partition.peek().remote.verified_end = segment.end;
-            return Ok(loaded);
-        };
-        let mut manifest = Manifest::clone(&loaded.manifest);
-        self.diverge(&mut manifest, at);
-        self.write(None, manifest).await
-    }
-
     /// Applies the partition's last restore in place to the manifest of the leader of `written_in`.
     pub(super) fn restore(
         &self,
@@ -152,10 +137,10 @@ impl ManifestWriter<'_> {
         Ok((is_set || is_disabled) && !is_restored && self.divergence(&manifest).await?.is_none())
     }
 
-    fn diverge(&self, manifest: &mut Manifest, at: Offset) {
+    pub(super) fn diverge(&self, manifest: &mut Manifest, at: Offset) {
         tracing::error!(
             partition = %self.partition.name, epoch = %self.epoch, offset = %at, stored = %manifest.end().unwrap_or(at),
-            "the remote storage has records that diverge from this leader's log; they are kept, but not served"
+            "the remote storage has records that are damaged or diverge from this leader's log; they are kept, but not served"
         );
         manifest.diverge_at(at);
     }
@@ -242,7 +227,7 @@ impl ManifestWriter<'_> {
 
     /// Compares the chunks of `segment` that have some of `offsets` with the log, and returns the first offset that
     /// the segment has no equal copy of. A chunk is downloaded only if its checksum is not that of the local batches.
-    async fn first_difference(
+    pub(super) async fn first_difference(
         &self,
         segment: &RemoteSegment,
         offsets: Range<Offset>,
@@ -293,7 +278,7 @@ impl ManifestWriter<'_> {
     }
 
     /// Returns `None` if the object is missing or damaged.
-    async fn unless_lost<T>(&self, read: io::Result<T>) -> Result<Option<T>, TieringError> {
+    pub(super) async fn unless_lost<T>(&self, read: io::Result<T>) -> Result<Option<T>, TieringError> {
         use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
         match read {
             Err(error) if matches!(error.kind(), NotFound | InvalidData | UnexpectedEof) => {

@@ -1,0 +1,69 @@
+//! Local retention deletes no records whose remote copy was damaged after its upload.
+
+use std::path::Path;
+use std::time::Duration;
+
+use disk::Disk;
+use tokio::time::sleep;
+
+use super::faulty::{Fault, RETRIES, check_stalled, fail_over, objects, start};
+use super::missing_objects::check_resumed;
+use super::{CONFIGS, EARLIEST_LOCAL, segments, write};
+use crate::support::records::{configure, offset_at};
+use crate::support::run;
+
+const UPLOAD_TIME: Duration = Duration::from_secs(5);
+
+#[test]
+fn a_damaged_segment_is_uploaded_again_before_its_local_copy_is_deleted() {
+    // A base offset, a record, and the index.
+    for position in [Some(7), Some(66), None] {
+        for fails_over in [false, true] {
+            run(async move {
+                let (mut cluster, _, client, id) = start(&CONFIGS[..2]).await;
+                let mut leader = cluster.client(2).await;
+                write(&leader, 0..20).await;
+                sleep(UPLOAD_TIME).await;
+                let object = &objects(&cluster, ".segment")[1];
+                let last = cluster.shared.file_len(object).expect("it exists") - 1;
+                cluster.shared.flip(object, position.unwrap_or(last), 1).expect("it exists");
+                if fails_over {
+                    leader = fail_over(&mut cluster, &client).await;
+                }
+                configure(&client, 2, "t", CONFIGS[2].0, CONFIGS[2].1).await;
+                check_resumed(&leader, id, 20).await;
+            });
+        }
+    }
+}
+
+#[test]
+fn the_log_and_its_remote_copy_repair_each_other() {
+    run(async {
+        let (mut cluster, _, client, id) = start(&CONFIGS[..2]).await;
+        let leader = cluster.client(2).await;
+        write(&leader, 0..20).await;
+        sleep(UPLOAD_TIME).await;
+        cluster.stop(3).await;
+        cluster.shared.flip(&objects(&cluster, ".segment")[0], 66, 1).expect("it exists");
+        cluster.disk(2).flip(Path::new("/data/t-0/00000000000000000003.log"), 66, 1).expect("it exists");
+        configure(&client, 2, "t", CONFIGS[2].0, CONFIGS[2].1).await;
+        check_resumed(&leader, id, 20).await;
+    });
+}
+
+#[test]
+fn a_store_that_damages_every_upload_is_reported_and_does_not_fill_up() {
+    run(async {
+        let (cluster, store, _, id) = start(&CONFIGS).await;
+        let leader = cluster.client(2).await;
+        store.set(Fault::ReadsZeros);
+        write(&leader, 0..20).await;
+        check_stalled(&cluster, 2, "like the earlier uploads").await;
+        let before = segments(&cluster);
+        sleep(RETRIES).await;
+        assert_eq!((segments(&cluster), offset_at(&leader, "t", EARLIEST_LOCAL).await), (before, 0));
+        store.set(Fault::None);
+        check_resumed(&leader, id, 20).await;
+    });
+}
