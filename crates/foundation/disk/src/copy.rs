@@ -52,7 +52,17 @@ pub(crate) fn copy_file<D: Disk + ?Sized>(disk: &D, from: &Path, to: &Path) -> i
 
 /// Atomically replaces `to` with a synced copy of `from`, in which unreadable pages are zeros.
 pub fn copy_readable(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
-    copy_file_with(disk, from, to, |file, buffer, start| {
+    copy_file_with(disk, from, to, read_or_zero)
+}
+
+/// Like [`copy_range`], but unreadable pages become zeros.
+pub fn copy_readable_range(disk: &dyn Disk, from: &Path, range: Range<u64>, to: &Path) -> io::Result<u64> {
+    copy_range_with(disk, from, range, to, read_or_zero)
+}
+
+/// Repeats a failed read page by page.
+fn read_or_zero(file: &dyn DiskFile, buffer: &mut [u8], start: u64) -> io::Result<usize> {
+    file.read_at(buffer, start).or_else(|_| {
         buffer.fill(0);
         for (page, position) in buffer.chunks_mut(PAGE_BYTES).zip((start..).step_by(PAGE_BYTES)) {
             if file.read_at(page, position).is_err() {

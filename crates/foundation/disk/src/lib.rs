@@ -34,7 +34,7 @@ use model::Timestamp;
 use crate::descriptors::is_exhausted;
 use crate::open_files::OpenFileCache;
 use copy::copy_file;
-pub use copy::{copy_range, copy_readable};
+pub use copy::{copy_range, copy_readable, copy_readable_range};
 pub use corruption::Corruption;
 pub use lent::LentFiles;
 pub use mem::{Crash, MemDisk};

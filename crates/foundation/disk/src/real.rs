@@ -177,7 +177,11 @@ impl Disk for RealDisk {
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         // A link to a relative symbolic link would lead elsewhere.
         let from = fs::canonicalize(from)?;
-        self.open(&from, OpenMode::Read)?.sync()?;
+        match self.open(&from, OpenMode::Read) {
+            // A file that cannot be opened can still be preserved.
+            Err(error) if !crate::is_temporary(&error) => {}
+            opened => opened?.sync()?,
+        }
         let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
         match identity(to) {
             Some(existing) if Some(existing) == identity(&from) => return Ok(()),

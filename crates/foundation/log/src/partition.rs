@@ -23,6 +23,7 @@ mod compacted_end;
 mod copy_end;
 mod gaps;
 mod header_check;
+mod identity;
 mod inherited;
 mod leader_epochs;
 mod listing;
@@ -59,7 +60,6 @@ use crate::error::LogError;
 use crate::intents::IntentState;
 use crate::manifest::{ManifestFile, ManifestWrite};
 use crate::options::LogConfig;
-use crate::partition_metadata;
 use crate::producers::{PendingVerifications, ProducerError, ProducerStateManager};
 use crate::recent_writes::RecentWrites;
 use crate::segment::{LogSegment, ScanError};
@@ -460,20 +460,6 @@ impl Log {
     pub fn expire_producers(&mut self, time: model::AgreedTime) {
         self.producers.expire(time, self.config.producer_expiration);
         self.verifications.expire(time.confirmed, self.config.producer_expiration);
-    }
-
-    /// Durably writes `partition.metadata`. Unsynced records can survive a power loss, and without the topic
-    /// id they could not be distinguished from those of a deleted topic with the same name.
-    fn persist_topic_id(&mut self) -> Result<(), LogError> {
-        let Some(topic) = self.topic_id.filter(|_| self.topic_id_unwritten) else { return Ok(()) };
-        if let Err(source) = partition_metadata::write(self.disk.as_ref(), &self.dir, topic) {
-            // On a full disk, the write is retried next time.
-            self.poisoned |= !is_temporary(&source) && !self.lacks_dir(&source);
-            let path = self.dir.join(partition_metadata::FILE_NAME);
-            return Err(LogError::Io { action: "write", path, source });
-        }
-        self.topic_id_unwritten = false;
-        Ok(())
     }
 
     fn check_not_poisoned(&self) -> Result<(), LogError> {

@@ -24,7 +24,8 @@ pub const FILE_NAME: &str = ".kastle_active_segments";
 /// The synced part of a log's last listed segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncedPrefix {
-    pub(crate) topic_id: TopicId,
+    /// The topic of the log.
+    pub topic_id: TopicId,
     /// The generation of the manifest that it extends.
     pub(crate) generation: u32,
     pub(crate) summary: SegmentSummary,

@@ -108,7 +108,7 @@ pub(super) async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &A
     let Some(peers) = peers(plane, partition) else { return };
     let mut queries = Vec::new();
     for peer in &peers {
-        queries.push(Box::pin(peer.read(gap.clone())));
+        queries.push(Box::pin(peer.read_start(&gap)));
     }
     let reads = join_all(queries).await;
     let Some(first_batch) = reads.iter().flatten().find_map(|it| first_batch_of(it, &gap)) else {
@@ -282,6 +282,16 @@ impl GapPeer<'_> {
             moved
         };
         *keys = self.plane.options.blocking.run(apply).await;
+    }
+
+    /// Reads the start of `gap`. For Kafka and release 0.4, a second read shows whether their log reaches its end.
+    async fn read_start(&self, gap: &Range<Offset>) -> Option<RepairSourceRead> {
+        let mut read = self.read(gap.clone()).await?;
+        if !read.batches.is_empty() && read.offsets.offsets().is_empty() {
+            read.confirmed_end = self.read(gap.end.plus(-1)..gap.end).await?.confirmed_end;
+            read.offsets = RepairRange { start: gap.start.get(), end: read.confirmed_end };
+        }
+        Some(read)
     }
 
     /// Returns the replica's state and its first batches in `offsets`. Kafka and release 0.4 return only batches.

@@ -609,7 +609,7 @@ impl PartitionState {
             log.check_start_decided()?;
         }
         let upper = if is_planted!(ReadAboveWatermark) { log.end_offset() } else { high_watermark };
-        read(log, params, high_watermark, upper, false)
+        read_records(log, params, high_watermark, upper)
     }
 
     /// Reads for a follower, up to the log end offset. The follower's position is updated only if its log has
@@ -757,6 +757,22 @@ fn divergence(log: &mut Log, params: &ReadParams) -> Option<EpochEnd> {
         EpochValidation::Consistent => None,
         EpochValidation::Diverged(end) => Some(end),
     }
+}
+
+/// Reads for a consumer. See [`Log::skip_empty_batches`].
+fn read_records(
+    log: &mut Log,
+    params: &ReadParams,
+    high_watermark: Offset,
+    upper: Offset,
+) -> Result<LogReadResult, PartitionError> {
+    let first = read(log, params, high_watermark, upper, false)?;
+    if !first.records.as_ref().is_some_and(FileSlice::is_skippable) {
+        return Ok(first);
+    }
+    let end = if params.is_read_committed { first.last_stable } else { upper };
+    let offset = log.skip_empty_batches(params.offset..end);
+    read(log, &ReadParams { offset, last_epoch: None, ..*params }, high_watermark, upper, false)
 }
 
 fn read(

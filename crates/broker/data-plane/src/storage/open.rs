@@ -44,7 +44,7 @@ pub struct LoadedLog {
     pub retained_offsets: Option<[Offset; PER_LOG_CHECKPOINTS.len()]>,
     /// Whether all of its records are lost.
     pub is_emptied: bool,
-    /// Whether the checkpoint lacks it, and names a missing log of its topic. A log does not store its partition index.
+    /// Whether the checkpoint lacks it, and names a missing log of its topic. Only newer logs store their partition index.
     pub may_be_renamed: bool,
 }
 
@@ -464,7 +464,7 @@ fn open(load_options: &LoadOptions, job: &LoadJob) -> LoadedLog {
     let is_emptied = short.is_some_and(|log| log.start_offset() == log.end_offset());
     let is_unreachable = matches!(log, Err(LogError::BrokenLink { .. }));
     // Other replicas are preferred as leader, but one that lags does not replace the only complete log.
-    has_lost_records |= short.is_some() || is_unreachable;
+    has_lost_records |= short.is_some() || is_unreachable || is_replaced(job, &log);
     let checkpointed = [job.opening.recovery_point, job.high_watermark, job.opening.start_offset];
     LoadedLog {
         dir: job.dir,
@@ -477,6 +477,14 @@ fn open(load_options: &LoadOptions, job: &LoadJob) -> LoadedLog {
         is_emptied,
         may_be_renamed: job.high_watermark == Offset::ZERO,
     }
+}
+
+/// Whether the directory no longer has the log that was checkpointed, or that cannot be established.
+fn is_replaced(job: &LoadJob, log: &Result<Log, LogError>) -> bool {
+    job.opening.synced_prefix.is_some_and(|prefix| match log {
+        Ok(log) => log.topic_id().is_some_and(|it| it != prefix.topic_id),
+        Err(error) => matches!(error, LogError::Corrupt { .. }),
+    })
 }
 
 /// Whether a log ends below its checkpointed offsets, because files were removed or truncated at a batch

@@ -123,7 +123,7 @@ impl Log {
     pub(super) fn load_epochs(&mut self) -> Result<Option<EpochCheckpointError>, LogError> {
         match LeaderEpochCache::load(self.disk.as_ref(), &self.dir) {
             Ok(epochs) => self.epochs = epochs,
-            Err(EpochCheckpointError::Io(source)) => {
+            Err(EpochCheckpointError::Io(source)) if disk::is_temporary(&source) => {
                 return Err(LogError::io("read the leader epochs of", &self.dir)(source));
             }
             Err(load_error) => return Ok(Some(load_error)),

@@ -30,7 +30,6 @@ use removal::Proposal;
 use crate::epochs::{EpochCheckpointError, LeaderEpochCache};
 use crate::partition::read::FileSlice;
 use crate::partition::{Log, LogConfig, LogError, temp_files};
-use crate::partition_metadata;
 use crate::prefixes::SyncedPrefix;
 use crate::producers::{PendingVerifications, ProducerStateManager};
 use crate::segment::{
@@ -140,9 +139,9 @@ impl Log {
         trash: LogTrash,
     ) -> Result<(Self, Option<RecoveryReport>), LogError> {
         let entries = temp_files::clean_up(disk.as_ref(), &dir, &trash)?;
-        let topic_id = partition_metadata::read(disk.as_ref(), &dir, &entries)?;
-        let mut log = Self::empty(disk, dir, config, topic_id);
+        let mut log = Self::empty(disk, dir, config, None);
         log.trash = trash;
+        log.load_identity(&entries, params.synced_prefix.map(|it| it.topic_id))?;
         log.load_intents(&entries)?;
         let entries = log.load_manifest(entries, &params)?;
         log.load_arrivals(&entries);
@@ -154,7 +153,7 @@ impl Log {
         if segments.is_empty() {
             log.start_at(params.start_offset);
             // The lost first segment may have had the last records of a trash entry.
-            if log.start_offset > Offset::ZERO && !log.trash.ends_at(topic_id, log.start_offset) {
+            if log.start_offset > Offset::ZERO && !log.trash.ends_at(log.topic_id, log.start_offset) {
                 log.detach_entries()?;
             }
             log.epochs.truncate_from_end(log.end_offset);

@@ -6,12 +6,15 @@ use std::sync::Arc;
 
 use disk::DiskFile;
 use model::Offset;
-use records::batch::{BatchHeader, BatchRef};
+use records::batch::{BatchHeader, BatchRef, Batches, HEADER_BYTES};
 
 use crate::damage::GapHold;
 use crate::error::LogError;
 use crate::partition::Log;
 use crate::segment::{FileBatch, ScanError};
+
+/// The number of batches without records that a consumer's read skips in one segment, and the number of such segments.
+const EMPTY_BATCHES_MAX: usize = 64;
 
 /// A range of complete batches in a segment file.
 #[derive(Clone)]
@@ -50,6 +53,15 @@ impl FileSlice {
         }
         Ok(bytes)
     }
+
+    /// Whether the batches have no records, and others follow them.
+    pub fn is_skippable(&self) -> bool {
+        let is_empty = |batch: BatchRef<'_>| batch.header.count == 0 && batch.check_crc().is_ok();
+        self.has_more
+            && self.len.is_multiple_of(HEADER_BYTES)
+            && self.len <= EMPTY_BATCHES_MAX * HEADER_BYTES
+            && self.read().is_ok_and(|bytes| Batches::new(&bytes).all(|it| it.is_ok_and(is_empty)))
+    }
 }
 
 impl Log {
@@ -66,6 +78,24 @@ impl Log {
         at_least_one: bool,
     ) -> Result<Option<FileSlice>, LogError> {
         Ok(self.locate(from, max_bytes, upper, at_least_one)?.map(|(_, slice)| slice))
+    }
+
+    /// Returns the offset at which a consumer continues if the rest of its segment has no records, as after compaction or an
+    /// accepted loss. kafka-go and older releases of Sarama do not advance after a response with only such batches.
+    pub fn skip_empty_batches(&mut self, offsets: Range<Offset>) -> Offset {
+        let mut next = offsets.start;
+        for _ in 0..EMPTY_BATCHES_MAX {
+            match self.locate(next, EMPTY_BATCHES_MAX * HEADER_BYTES, offsets.end, true) {
+                Ok(Some((index, slice)))
+                    if slice.end_offset == self.segment_end(index) && slice.is_skippable() =>
+                {
+                    next = slice.end_offset;
+                }
+                Ok(Some(_)) => return next,
+                _ => break,
+            }
+        }
+        offsets.start
     }
 
     /// Like [`Log::read`], but crosses unexplained gaps. Only for the inspection of a log.

@@ -31,7 +31,7 @@ pub struct ReadCheck {
 }
 
 impl Log {
-    /// Locates the batches that [`Log::read`] would return.
+    /// Locates the batches that a consumer's read would return.
     pub fn begin_read_check(
         &mut self,
         offsets: Range<Offset>,
@@ -40,6 +40,11 @@ impl Log {
         let Some((index, slice)) = self.locate(offsets.start, bytes_max, offsets.end, true)? else {
             return Ok(None);
         };
+        let next =
+            if slice.is_skippable() { self.skip_empty_batches(offsets.clone()) } else { offsets.start };
+        if next > offsets.start {
+            return self.begin_read_check(next..offsets.end, bytes_max);
+        }
         let segment = &self.segments[index];
         let slice_end = slice.position as u32 + slice.len as u32;
         let damage = segment.damage.iter().find(|it| it.span.start >= slice_end);

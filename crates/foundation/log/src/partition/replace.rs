@@ -403,10 +403,7 @@ impl Log {
             Err(LogError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 Ok(LogSegment::new(it.base_offset, 0))
             }
-            loaded => loaded.map(|mut file| {
-                file.damage.clone_from(&it.damage);
-                file
-            }),
+            loaded => loaded,
         });
         let cleared =
             self.trash.clear_end(&removed, (&files.collect::<Result<Vec<_>, _>>()?, None), disposal);

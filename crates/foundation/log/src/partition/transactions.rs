@@ -402,8 +402,11 @@ impl Log {
         let usable = |snapshot: &Offset| (first_base..=offset).contains(snapshot);
         for snapshot in self.snapshots()?.into_iter().rev().filter(usable) {
             let path = self.dir.join(file_name(snapshot, SNAPSHOT_SUFFIX));
-            let bytes = read_file(self.disk.as_ref(), &path, SNAPSHOT_BYTES_MAX)
-                .map_err(LogError::io("read", &path))?;
+            let bytes = match read_file(self.disk.as_ref(), &path, SNAPSHOT_BYTES_MAX) {
+                // It stays, because it may become readable again.
+                Err(error) if !disk::is_temporary(&error) => continue,
+                read => read.map_err(LogError::io("read", &path))?,
+            };
             match ProducerStateManager::decode(&bytes) {
                 Ok(producers) => return Ok((producers, snapshot)),
                 // Nothing is lost: replaying from an older snapshot gives the same state.

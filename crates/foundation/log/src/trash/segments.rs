@@ -15,13 +15,9 @@ use removal::{Disposal, Proposal};
 
 use super::remove::Clearance;
 use super::{Entry, Reason, Trash, of_partition};
-use crate::damage::DamageCause;
 use crate::epochs::LeaderEpochCache;
 use crate::salvage::find_intact_batch;
-use crate::segment::{
-    BatchCursor, LOG_SUFFIX, LogSegment, SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, TRANSACTION_INDEX_SUFFIX,
-    file_name,
-};
+use crate::segment::{BatchCursor, LOG_SUFFIX, LogSegment, SEGMENT_SUFFIXES, SNAPSHOT_SUFFIX, file_name};
 
 /// The number of entries of one partition from which a new log start offset extends the last one.
 const ENTRIES_BEFORE_MERGING: usize = 16;
@@ -55,6 +51,11 @@ impl LogTrash {
     /// Returns the trash for the log of `partition`.
     pub fn new(trash: Arc<Trash>, partition: TopicPartition) -> Self {
         Self(Some((trash, partition)))
+    }
+
+    /// Returns the partition of the log.
+    pub(crate) fn partition(&self) -> Option<&TopicPartition> {
+        self.0.as_ref().map(|(_, partition)| partition)
     }
 
     /// Whether a migration can be rolled back, so that even routine removals by recovery go to the trash.
@@ -267,8 +268,12 @@ impl LogTrash {
                     _ => position,
                 };
                 for (range, suffix) in [(position..intact, DAMAGED_SUFFIX), (intact..len, LOG_SUFFIX)] {
-                    entry.bytes +=
-                        disk::copy_range(disk, &path, range, &to.join(file_name(entry.start, suffix)))?;
+                    entry.bytes += disk::copy_readable_range(
+                        disk,
+                        &path,
+                        range,
+                        &to.join(file_name(entry.start, suffix)),
+                    )?;
                 }
             }
             let whole = segments.iter().skip(position.is_some().into()).filter(|it| it.size > 0);
@@ -418,8 +423,11 @@ fn link_segments<'a>(
         if !disk.exists(&segment.path(to))? {
             bytes += u64::from(segment.size);
         }
-        let is_unreadable = segment.damage.iter().any(|it| it.cause == DamageCause::Unreadable);
-        link_files(disk, dir, segment.base_offset, to, is_unreadable)?;
+        link_files(disk, dir, segment.base_offset, to, |from, to| match disk.link(from, to) {
+            // Without hard links the file is copied, and its damage must not stop a repair or retention.
+            Err(error) if !disk::is_temporary(&error) => disk::copy_readable(disk, from, to),
+            linked => linked,
+        })?;
     }
     Ok(bytes)
 }
@@ -427,24 +435,20 @@ fn link_segments<'a>(
 /// Links the files of one segment, and the producer snapshot at its start, into `to`. The `.log` file comes last, so
 /// that it never lacks its transaction index.
 pub(super) fn link_segment(disk: &dyn Disk, dir: &Path, base: Offset, to: &Path) -> io::Result<()> {
-    link_files(disk, dir, base, to, false)
+    link_files(disk, dir, base, to, |from, to| disk.link(from, to))
 }
 
-fn link_files(disk: &dyn Disk, dir: &Path, base: Offset, to: &Path, is_unreadable: bool) -> io::Result<()> {
+fn link_files(
+    disk: &dyn Disk,
+    dir: &Path,
+    base: Offset,
+    to: &Path,
+    link: impl Fn(&Path, &Path) -> io::Result<()>,
+) -> io::Result<()> {
     for suffix in SEGMENT_SUFFIXES.into_iter().chain([SNAPSHOT_SUFFIX]).rev() {
         let name = file_name(base, suffix);
         if disk.exists(&dir.join(&name))? {
-            if suffix == TRANSACTION_INDEX_SUFFIX {
-                // Nothing would notice that a power loss has shortened it.
-                disk.open(&dir.join(&name), OpenMode::WriteExisting)?.sync()?;
-            }
-            match disk.link(&dir.join(&name), &to.join(&name)) {
-                // Without hard links the file is copied, which fails at its damage.
-                Err(error) if is_unreadable && suffix == LOG_SUFFIX && !disk::is_temporary(&error) => {
-                    disk::copy_readable(disk, &dir.join(&name), &to.join(&name))?;
-                }
-                linked => linked?,
-            }
+            link(&dir.join(&name), &to.join(&name))?;
         }
     }
     Ok(())

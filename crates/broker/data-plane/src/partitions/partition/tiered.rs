@@ -10,7 +10,7 @@ use metadata::{ConfigResource, Image};
 use model::{LeaderEpoch, Millis, Offset, TopicPartition};
 use replica::ReplicaRole;
 
-use super::{LogReadResult, Partition, PartitionError, PartitionState, ReadParams, read};
+use super::{LogReadResult, Partition, PartitionError, PartitionState, ReadParams, read_records};
 use crate::partitions::remote::{LoadedManifest, PartitionObjects, RemoteLogManager, RemoteRead};
 
 impl Partition {
@@ -115,7 +115,7 @@ impl PartitionState {
         if params.offset >= local {
             return Ok(LogReadResult {
                 log_start,
-                ..read(log, params, high_watermark, high_watermark, false)?
+                ..read_records(log, params, high_watermark, high_watermark)?
             });
         }
         // A consumer that takes this follower for the leader would reset its offset after OFFSET_OUT_OF_RANGE.

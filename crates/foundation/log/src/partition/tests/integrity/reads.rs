@@ -48,3 +48,27 @@ fn a_segment_that_cannot_be_opened_is_damaged() {
     assert_eq!(verify(&mut log), [(10, 20)]);
     assert_eq!(log.damage()[0].cause, crate::integrity::DamageCause::Unreadable);
 }
+
+#[test]
+fn a_log_opens_with_an_unreadable_snapshot_checkpoint_or_topic_id() {
+    for name in ["00000000000000000030.snapshot", "leader-epoch-checkpoint", "partition.metadata"] {
+        let disk = MemDisk::new();
+        let log = filled(&disk, SEGMENT_BYTES);
+        disk.fail_reads(&Path::new(DIR).join(name), 0..1).expect("it exists");
+        let mut restarted = restart(&log, checkpoint(&log));
+        assert_contains(&mut restarted, 0, 40);
+        assert_eq!((restarted.topic_id(), restarted.latest_epoch()), (log.topic_id(), log.latest_epoch()));
+    }
+}
+
+#[test]
+fn no_flipped_bit_changes_the_topic_id() {
+    let (disk, file) = (MemDisk::new(), Path::new(DIR).join("partition.metadata"));
+    let log = filled(&disk, SEGMENT_BYTES);
+    let intact = disk::read_file(&disk, &file, 100).expect("it exists");
+    for bit in 0..intact.len() as u64 * 8 {
+        disk::write_atomically(&disk, &file, &intact).expect("no fault");
+        disk.flip(&file, bit / 8, 1 << (bit % 8)).expect("it exists");
+        assert_eq!(restart(&log, checkpoint(&log)).topic_id(), log.topic_id(), "{bit}");
+    }
+}

@@ -1,0 +1,70 @@
+//! Stores and checks the partition to which the directory of a log belongs.
+
+use disk::{DirEntry, is_temporary};
+use model::{PartitionIndex, TopicId};
+
+use crate::dirs::log_dir::DirName;
+use crate::error::LogError;
+use crate::partition::Log;
+use crate::partition::listing::ignore_temporary;
+use crate::partition_metadata::{FILE_NAME, PartitionMetadata};
+
+impl Log {
+    /// Reads the topic ID, and fails if the log belongs to another partition. A damaged file is rewritten with the
+    /// `checkpointed` ID.
+    pub(super) fn load_identity(
+        &mut self,
+        entries: &[DirEntry],
+        checkpointed: Option<TopicId>,
+    ) -> Result<(), LogError> {
+        let stored = PartitionMetadata::read(self.disk.as_ref(), &self.dir, entries);
+        let path = self.dir.join(FILE_NAME);
+        let is_damaged = |id: &TopicId| match &stored {
+            Ok(Some(it)) => differ_in_one_character(it.topic_id, *id),
+            Ok(None) => false,
+            Err(error) => !error.is_temporary(),
+        };
+        if let Some(id) = checkpointed.filter(is_damaged) {
+            self.repairs.push(format!("{}: the file is damaged; restored the topic ID {id}", path.display()));
+            self.assign_topic_id(id);
+            return ignore_temporary(self.persist_topic_id());
+        }
+        let Some(stored) = stored? else { return Ok(()) };
+        self.topic_id = Some(stored.topic_id);
+        match stored.partition.zip(self.partition_index()) {
+            Some((actual, expected)) if actual != expected => Err(LogError::Corrupt {
+                path,
+                reason: format!("the directory has a log of partition {actual}, so it was renamed or copied"),
+            }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Durably writes `partition.metadata`. Unsynced records can survive a power loss, and without the topic
+    /// id they could not be distinguished from those of a deleted topic with the same name.
+    pub(super) fn persist_topic_id(&mut self) -> Result<(), LogError> {
+        let Some(topic_id) = self.topic_id.filter(|_| self.topic_id_unwritten) else { return Ok(()) };
+        let metadata = PartitionMetadata { topic_id, partition: self.partition_index() };
+        if let Err(source) = metadata.write(self.disk.as_ref(), &self.dir) {
+            // On a full disk, the write is retried next time.
+            self.poisoned |= !is_temporary(&source) && !self.lacks_dir(&source);
+            return Err(LogError::Io { action: "write", path: self.dir.join(FILE_NAME), source });
+        }
+        self.topic_id_unwritten = false;
+        Ok(())
+    }
+
+    /// Returns the partition of a replica's current or future log.
+    fn partition_index(&self) -> Option<PartitionIndex> {
+        match DirName::parse(self.dir.file_name()?.to_str()?) {
+            DirName::Future(name) => Some(name.partition),
+            _ => self.trash.partition().map(|name| name.partition),
+        }
+    }
+}
+
+/// Topic IDs are random, so one of two such IDs is corrupt.
+fn differ_in_one_character(one: TopicId, other: TopicId) -> bool {
+    one != other
+        && one.to_string().bytes().zip(other.to_string().bytes()).filter(|(a, b)| a != b).count() == 1
+}

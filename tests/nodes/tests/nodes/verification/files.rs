@@ -1,0 +1,60 @@
+//! Misplaced, unreadable and lost files neither mislead nor stop the clients.
+
+use private_rpc::operations::AcceptLoss;
+
+use super::*;
+use crate::support::trash;
+
+#[test]
+fn the_log_of_another_partition_or_topic_does_not_lead() {
+    for is_other_topic in [false, true] {
+        run(async move {
+            let (mut cluster, id) =
+                start(&[2, 3], "min.insync.replicas=2\nauto.leader.rebalance.enable=false\n").await;
+            cluster.stop(3).await;
+            cluster.stop(2).await;
+            let (disk, path) = (cluster.disk(2), Path::new(LOG).join("partition.metadata"));
+            let own = String::from_utf8(read_file(disk, &path, 100).expect("it exists")).expect("text");
+            let other = match is_other_topic {
+                true => own.replace(&from_wire_uuid(id).to_string(), "b3RoZXItdG9waWMtaWQxMg"),
+                false => own.replace("partition: 0 48674bc7", "partition: 1 ba0cc8c4"),
+            };
+            assert_ne!(own, other);
+            disk::write_atomically(disk, &path, other.as_bytes()).expect("no fault");
+            for node in [2, 3] {
+                cluster.boot(node).await;
+                sleep(Duration::from_secs(30)).await;
+            }
+            let client = cluster.client(3).await;
+            assert_eq!(leader_and_isr(&client, "t").await, if is_other_topic { "3 [2, 3]" } else { "3 [3]" });
+            assert!(fetch(&client, id, 0, 0).await.starts_with("@0 a"));
+        });
+    }
+}
+
+#[test]
+fn an_unreadable_segment_moves_to_the_trash() {
+    run(async {
+        let (cluster, _) = start(&[2, 3], "").await;
+        cluster.disk(3).fail_reads(Path::new(SECOND_SEGMENT), 65..66).expect("it exists");
+        let client = cluster.client(2).await;
+        assert_eq!(delete_records(&client, "t", 2, 5_000).await, "low 2");
+        sleep(Duration::from_secs(400)).await;
+        assert!(!cluster.disk(3).exists(Path::new(SECOND_SEGMENT)).expect("no fault"));
+        assert!(trash::entries(&client).await.iter().any(|it| it.broker_id == 3 && it.bytes > 0));
+    });
+}
+
+#[test]
+fn a_fetch_at_a_lost_segment_returns_the_next_records() {
+    run(async {
+        let (cluster, id) = start(&[2], "").await;
+        cluster.disk(2).remove_file(Path::new(SECOND_SEGMENT)).expect("it exists");
+        verify(&cluster).await;
+        let client = cluster.client(2).await;
+        let request =
+            AcceptLoss { topic: "t".to_owned(), partition: 0, ranges: Vec::new(), is_dry_run: false };
+        client.invoke(request).await.expect("no copy exists");
+        assert_eq!(fetch(&client, id, 1, 0).await, "@2 a hw=3");
+    });
+}
