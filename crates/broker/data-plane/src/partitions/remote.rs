@@ -121,8 +121,6 @@ pub struct RemoteLog {
     saw_deletion: bool,
     /// The offset up to which this leader has verified the remote copies, just before it deleted the local ones.
     pub verified_end: Offset,
-    /// The end of the segments that earlier leaders uploaded, whose content may differ from this leader's log.
-    pub inherited_end: Offset,
     /// The leader epoch in which the remote objects were deleted, and the time of a second pass for late
     /// writes.
     cleared: Option<(LeaderEpoch, Option<Millis>)>,
@@ -276,7 +274,6 @@ impl RemoteLog {
             is_disabled: false,
             saw_deletion: false,
             verified_end: Offset::ZERO,
-            inherited_end: Offset::ZERO,
             cleared: None,
             start: Offset::ZERO,
             start_reason: None,

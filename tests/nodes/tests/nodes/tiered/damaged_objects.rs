@@ -1,9 +1,10 @@
 //! Local retention deletes no records whose remote copy was damaged after its upload.
 
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use disk::Disk;
+use disk::{Disk, MemDisk, read_file, write_atomically};
 use tokio::time::sleep;
 
 use super::faulty::{Fault, RETRIES, check_stalled, fail_over, objects, start};
@@ -16,21 +17,28 @@ const UPLOAD_TIME: Duration = Duration::from_secs(5);
 
 #[test]
 fn a_damaged_segment_is_uploaded_again_before_its_local_copy_is_deleted() {
-    // A base offset, a record, and the index.
-    for position in [Some(7), Some(66), None] {
+    type Damage = fn(&MemDisk, &[PathBuf]) -> io::Result<()>;
+    let damages: [Damage; 6] = [
+        |store, objects| store.flip(&objects[1], 7, 1),
+        |store, objects| store.flip(&objects[1], 66, 1),
+        |store, objects| store.flip(&objects[1], store.file_len(&objects[1])? - 1, 1),
+        |store, objects| store.fail_reads(&objects[1], 66..67),
+        |store, objects| write_atomically(store, &objects[1], &read_file(store, &objects[0], 1 << 20)?),
+        |store, objects| write_atomically(store, &objects[1], &read_file(store, &objects[2], 1 << 20)?),
+    ];
+    for damage in damages {
         for fails_over in [false, true] {
             run(async move {
                 let (mut cluster, _, client, id) = start(&CONFIGS[..2]).await;
                 let mut leader = cluster.client(2).await;
                 write(&leader, 0..20).await;
                 sleep(UPLOAD_TIME).await;
-                let object = &objects(&cluster, ".segment")[1];
-                let last = cluster.shared.file_len(object).expect("it exists") - 1;
-                cluster.shared.flip(object, position.unwrap_or(last), 1).expect("it exists");
+                damage(&cluster.shared, &objects(&cluster, ".segment")).expect("they exist");
                 if fails_over {
                     leader = fail_over(&mut cluster, &client).await;
                 }
                 configure(&client, 2, "t", CONFIGS[2].0, CONFIGS[2].1).await;
+                sleep(RETRIES).await;
                 check_resumed(&leader, id, 20).await;
             });
         }

@@ -434,3 +434,20 @@ fn an_interrupted_deletion_of_an_expired_topic_finishes() {
         cluster.stop_all().await;
     });
 }
+
+#[test]
+fn a_restore_repairs_the_log_before_it_moves_the_remote_copy_to_the_trash() {
+    run(async {
+        let (cluster, _, client, id) = start_tiered(2, TIERED, &[CONFIGS[1]]).await;
+        write(&client, 0..20).await;
+        assert_eq!(delete_records(&client, "t", 6, 5_000).await, "low 6");
+        configure(&client, 2, "t", CONFIGS[0].0, CONFIGS[0].1).await;
+        sleep(RETRIES).await;
+        let uploaded = objects(&cluster, ".segment").remove(1);
+        cluster.disk(2).flip(Path::new("/data/t-0/00000000000000000009.log"), 66, 1).expect("it exists");
+        client.invoke(RestoreRecords { query: query() }).await.expect("the records are restored");
+        sleep(RETRIES).await;
+        read(&client, id, 0, 20).await;
+        assert!(cluster.shared.exists(&uploaded).expect("no fault"));
+    });
+}

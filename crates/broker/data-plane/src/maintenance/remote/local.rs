@@ -6,6 +6,8 @@
 //! segments, uploaded or not, only when all remote segments have expired. Those that go to the trash are
 //! preferably uploaded first.
 
+use std::ops::Range;
+
 use log::{ClosedSegment, LogError, RetentionLimits};
 use model::{Offset, Timestamp, is_planted};
 use removal::{Disposal, Proposal, decide};
@@ -79,12 +81,12 @@ pub fn retain(
     Ok(count)
 }
 
-/// Returns the offset from which the log must be compared with the remote segments before retention can continue.
+/// Returns the offsets whose remote copy must be verified before retention can continue.
 pub fn next_verification(
     state: &mut PartitionState,
     manifest: &Manifest,
     wall: Timestamp,
-) -> Result<Option<Offset>, LogError> {
+) -> Result<Option<Range<Offset>>, LogError> {
     let Some((from, end)) = first_unverified(state).zip(manifest.end()) else { return Ok(None) };
     let (local, total) = (local_retention(state), remote_retention(state));
     let deletes = state.settings.topic.cleanup.delete;
@@ -92,7 +94,7 @@ pub fn next_verification(
     // The timestamps and sizes of another history must not expire local records either.
     let expired = manifest.start_after_retention(&total, wall, local_only_bytes(log, manifest));
     let expired = expired.max(log.start_after_retention(&local, wall, end)?);
-    Ok((from < expired).then_some(from))
+    Ok((from < expired).then_some(from..expired))
 }
 
 /// Returns the start offset of the whole log after retention.
@@ -157,8 +159,7 @@ fn local_retention(state: &PartitionState) -> RetentionLimits {
 
 /// Returns the first local offset whose remote copy is not known to be equal.
 fn first_unverified(state: &PartitionState) -> Option<Offset> {
-    let from = state.remote.verified_end.max(state.log.as_ref()?.start_offset());
-    (from < state.remote.inherited_end || !is_planted!(UploadsAssumedPresent)).then_some(from)
+    Some(state.remote.verified_end.max(state.log.as_ref()?.start_offset()))
 }
 
 /// Returns the size of the local log that is not uploaded.

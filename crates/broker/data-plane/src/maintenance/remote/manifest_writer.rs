@@ -174,7 +174,7 @@ impl ManifestWriter<'_> {
         let listing = self.announce().await?;
         let mut found = self.read_newest(&listing).await?;
         if let Some((manifest, generation)) = found.as_mut().zip(listing.newest()) {
-            self.restore(manifest, generation.epoch)?;
+            self.restore(manifest, generation.epoch).await?;
             self.reconcile(manifest).await?;
             if self.is_displaced(manifest).await? {
                 manifest.diverge_at(manifest.start());
@@ -196,11 +196,7 @@ impl ManifestWriter<'_> {
         if manifest.end().is_none_or(|end| end < start.local) {
             self.advance_start(&mut manifest, start.local);
         }
-        {
-            let remote = &mut self.partition.peek().remote;
-            (remote.verified_end, remote.inherited_end) =
-                (start.local, manifest.end().unwrap_or(start.local));
-        }
+        self.partition.peek().remote.verified_end = start.local;
         self.write(listing.newest(), manifest).await
     }
 

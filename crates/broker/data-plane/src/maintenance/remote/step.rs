@@ -41,8 +41,8 @@ enum TieringAction {
     LoadManifest,
     /// Retry a manifest whose write failed.
     Commit(PendingManifest),
-    /// Compare the remote segment at this offset with the log.
-    Verify(Offset),
+    /// Verify the remote copy of these offsets.
+    Verify(Range<Offset>),
     /// Advance the log start offset, and delete the remote segments that are due.
     Delete(Offset),
     /// Verify and upload a range that was located at this revision of the log.
@@ -93,8 +93,8 @@ pub async fn run_step(
         TieringAction::Idle => return Ok(StepOutcome::Idle),
         TieringAction::LoadManifest => writer.begin().await?,
         TieringAction::Commit(pending) => writer.commit(pending).await?,
-        TieringAction::Verify(from) => {
-            writer.verify(current(partition, epoch)?, from).await.inspect_err(suspect)?
+        TieringAction::Verify(due) => {
+            writer.verify(current(partition, epoch)?, due).await.inspect_err(suspect)?
         }
         TieringAction::Delete(start) => delete(&writer, start).await?,
         TieringAction::Upload(segment_upload, epochs, revision) => {
@@ -211,8 +211,10 @@ fn decide(
         return Ok(if needs_manifest { TieringAction::LoadManifest } else { TieringAction::Idle });
     };
     let manifest = &loaded.manifest;
-    if let Some(from) = local::next_verification(&mut state, manifest, wall)? {
-        return Ok(TieringAction::Verify(from));
+    if let Some(due) = local::next_verification(&mut state, manifest, wall)? {
+        // DeleteRecords must not wait for a backlog of verifications.
+        let deleted = Some(state.remote.start()).filter(|it| *it > manifest.start());
+        return Ok(deleted.map_or(TieringAction::Verify(due), TieringAction::Delete));
     }
     let start = local::start_after_retention(&state, manifest, wall);
     let is_needed = manifest.segments().first().is_none_or(|first| first.end > start);

@@ -109,7 +109,12 @@ impl PartitionObjects {
         let begin = u64::from(segment.bytes);
         let index = self.store.read(&path, begin..begin + u64::from(segment.index_bytes)).await?;
         // The index covers the whole object, including any diverged records after `segment.end`.
-        RemoteSegmentIndex::decode(&index, segment.bytes).map_err(|error| corrupt(&path, error))
+        let content =
+            RemoteSegmentIndex::decode(&index, segment.bytes).map_err(|error| corrupt(&path, error))?;
+        if content.chunk_of(segment.base()) != Some(0) {
+            return Err(corrupt(&path, "the object has the records of an earlier segment"));
+        }
+        Ok(content)
     }
 
     /// Downloads one chunk of a segment and validates its checksum.

@@ -34,10 +34,28 @@ pub struct RemoteWrites {
     discarded: VecDeque<SegmentId>,
     /// The stored segments that were in a manifest which the leader of this epoch has read or committed.
     known: (LeaderEpoch, BTreeSet<SegmentId>),
-    /// The start of the last remote records that the leader of this epoch found invalid, and how often it did.
-    replaced: ((LeaderEpoch, Offset), u32),
+    /// The uploads of records whose remote copy was invalid.
+    pub replacements: AttemptCounter,
+    /// The failed downloads of a verification.
+    pub failed_downloads: AttemptCounter,
     /// The time of the next attempt to read unlisted segments after a failure, and the backoff before it.
     pub adoption_retry: Option<(Millis, Duration)>,
+}
+
+/// Counts a leader's consecutive attempts at one offset.
+#[derive(Default)]
+pub struct AttemptCounter {
+    position: (LeaderEpoch, Offset),
+    count: u32,
+}
+
+impl AttemptCounter {
+    /// Adds an attempt, and returns its number.
+    pub fn add(&mut self, epoch: LeaderEpoch, offset: Offset) -> u32 {
+        let earlier = if self.position == (epoch, offset) { self.count } else { 0 };
+        *self = Self { position: (epoch, offset), count: earlier.saturating_add(1) };
+        self.count
+    }
 }
 
 impl RemoteWrites {
@@ -65,13 +83,6 @@ impl RemoteWrites {
             self.known = (epoch, BTreeSet::new());
         }
         &mut self.known.1
-    }
-
-    /// Records that the remote records from `start` on must be uploaded again. Returns how often that has happened.
-    pub fn count_replacement(&mut self, epoch: LeaderEpoch, start: Offset) -> u32 {
-        let earlier = if self.replaced.0 == (epoch, start) { self.replaced.1 } else { 0 };
-        self.replaced = ((epoch, start), earlier.saturating_add(1));
-        self.replaced.1
     }
 
     /// Records that a manifest is committed.

@@ -22,11 +22,30 @@ use crate::partitions::partition::Partition;
 
 impl ManifestWriter<'_> {
     /// Applies the partition's last restore in place to the manifest of the leader of `written_in`.
-    pub(super) fn restore(
+    pub(super) async fn restore(
         &self,
         manifest: &mut Manifest,
         written_in: LeaderEpoch,
     ) -> Result<(), TieringError> {
+        let before = manifest.clone();
+        self.apply_restore(manifest, written_in)?;
+        let listed = manifest.ids();
+        let is_released = |it: &&RemoteSegment| !listed.contains(&it.id);
+        let served = before.segments().iter().filter(is_released);
+        if let Some(offsets) =
+            served.clone().map(|it| it.base()..it.end).reduce(|first, last| first.start..last.end)
+        {
+            Box::pin(self.require_local_copy(offsets)).await?;
+        }
+        let released: Vec<RemoteSegment> =
+            served.chain(before.apart().filter(is_released)).copied().collect();
+        if !released.is_empty() {
+            self.trash_rules().adopt(manifest, released);
+        }
+        Ok(())
+    }
+
+    fn apply_restore(&self, manifest: &mut Manifest, written_in: LeaderEpoch) -> Result<(), TieringError> {
         let mut state = self.partition.peek();
         let Some(restore) = state.remote.restore() else { return Ok(()) };
         let (log, _) = state.as_leader_in(Some(self.epoch))?;

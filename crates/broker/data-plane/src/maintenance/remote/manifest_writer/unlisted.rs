@@ -107,7 +107,7 @@ impl ManifestWriter<'_> {
         Ok((!self.is_repeated(&segment, listed).await?).then_some(segment))
     }
 
-    /// Downloads only the chunks that no `listed` segment has with the same checksum.
+    /// Downloads the `listed` segments too, because they may be damaged.
     async fn is_repeated(&self, segment: &RemoteSegment, listed: Vec<RemoteSegment>) -> io::Result<bool> {
         let mut others = Vec::new();
         for other in listed {
@@ -117,12 +117,6 @@ impl ManifestWriter<'_> {
         let (content, mut next) = (self.objects.segment_index(segment).await?, segment.base());
         for (index, entry) in content.chunks().iter().enumerate() {
             let base = std::mem::replace(&mut next, entry.end);
-            if others
-                .iter()
-                .any(|(other, content)| entry.end <= other.end && content.chunks().contains(entry))
-            {
-                continue;
-            }
             let chunk = self.objects.chunk(segment, &content, index).await?;
             let mut missing: BTreeSet<Vec<u8>> =
                 Batches::new(&chunk).flatten().map(|it| it.bytes().to_vec()).collect();

@@ -1,12 +1,13 @@
 //! Verifies a remote segment just before retention deletes its local copy.
 //!
-//! The leader downloads the segment, because an object can change after the store has validated its upload. If it is
+//! The leader downloads the segment and compares it with the log, because an object can change after its upload. If it is
 //! missing, damaged or of another history, the remote log is truncated there, and the records are uploaded again.
 
 use std::io;
 use std::ops::Range;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use log::LogError;
 use model::{Offset, is_planted};
 use tiering::{Manifest, RemoteSegment, RemoteSegmentIndex};
 
@@ -14,26 +15,26 @@ use super::{ManifestWriter, TieringError};
 use crate::partitions::remote::{LoadedManifest, VERIFY_REQUESTS_MAX};
 
 const CHUNKS_PER_REQUEST: usize = 4;
+/// The failed downloads after which a segment counts as damaged. With the default backoff, they take about 2 minutes.
+const DOWNLOADS_MAX: u32 = 10;
 /// The number of times that a leader replaces the same records. A store that damages every upload must not fill up.
 const REPLACEMENTS_MAX: u32 = 3;
 
 impl ManifestWriter<'_> {
-    /// Verifies the remote segment that has offset `from`, and commits a new manifest if it cannot replace the log.
-    pub async fn verify(&self, loaded: LoadedManifest, from: Offset) -> Result<LoadedManifest, TieringError> {
-        let segment = *loaded.manifest.find(from).expect("only uploaded offsets are verified");
-        let inherited = from..self.partition.peek().remote.inherited_end;
-        let download = Box::pin(self.download(&segment, from)).await;
-        let invalid_from = match self.unless_lost(download).await? {
-            None => Some(from.max(segment.base())),
-            Some(()) if inherited.is_empty() => None,
-            Some(()) => self.first_difference(&segment, inherited).await?,
-        };
-        let Some(at) = invalid_from else {
-            self.partition.peek().remote.verified_end = segment.end;
+    /// Verifies the `due` offsets in their first remote segment, and commits a new manifest if that cannot replace the log.
+    pub async fn verify(
+        &self,
+        loaded: LoadedManifest,
+        due: Range<Offset>,
+    ) -> Result<LoadedManifest, TieringError> {
+        let segment = *loaded.manifest.find(due.start).expect("only uploaded offsets are verified");
+        let offsets = due.start..due.end.min(segment.end);
+        let Some(at) = Box::pin(self.first_invalid(&segment, offsets.clone())).await? else {
+            self.partition.peek().remote.verified_end = offsets.end;
             return Ok(loaded);
         };
-        Box::pin(self.require_local_copy(segment.end..loaded.manifest.end().unwrap_or(segment.end))).await?;
-        if self.partition.peek().remote.writes.count_replacement(self.epoch, at) > REPLACEMENTS_MAX {
+        Box::pin(self.require_local_copy(at..loaded.manifest.end().unwrap_or(at))).await?;
+        if self.partition.peek().remote.writes.replacements.add(self.epoch, at) > REPLACEMENTS_MAX {
             let reason = format!(
                 "the remote segment {} is missing or damaged, like the earlier uploads of its records; repair the \
                  remote storage, and then move the partition's leadership or restart this broker",
@@ -46,13 +47,51 @@ impl ManifestWriter<'_> {
         self.write(None, manifest).await
     }
 
-    /// Validates the checksums of the index, and of the chunks from offset `from` on.
-    async fn download(&self, segment: &RemoteSegment, from: Offset) -> io::Result<()> {
+    /// Returns the first of `offsets` of which `segment` has no intact and equal copy.
+    async fn first_invalid(
+        &self,
+        segment: &RemoteSegment,
+        offsets: Range<Offset>,
+    ) -> Result<Option<Offset>, TieringError> {
+        let is_own = segment.id.epoch == self.epoch;
+        if is_own && is_planted!(UploadsAssumedPresent) {
+            return Ok(None);
+        }
+        if !self.is_intact(segment, &offsets).await? {
+            return Ok(Some(offsets.start.max(segment.base())));
+        }
+        match self.first_difference(segment, offsets).await {
+            // The repair of the log may need the disk space that retention frees.
+            Err(TieringError::Log(LogError::Damaged { .. })) if is_own => Ok(None),
+            compared => compared,
+        }
+    }
+
+    /// Returns false if the segment is missing, is damaged, or stays unreadable although the store is available.
+    async fn is_intact(
+        &self,
+        segment: &RemoteSegment,
+        offsets: &Range<Offset>,
+    ) -> Result<bool, TieringError> {
+        match self.unless_lost(self.download(segment, offsets).await).await {
+            Err(error @ TieringError::Store(_)) => {
+                self.list(None).await?;
+                let failures =
+                    self.partition.peek().remote.writes.failed_downloads.add(self.epoch, offsets.start);
+                if failures.is_multiple_of(DOWNLOADS_MAX) { Ok(false) } else { Err(error) }
+            }
+            downloaded => Ok(downloaded?.is_some()),
+        }
+    }
+
+    /// Validates the checksums of the index, and of the chunks with `offsets`.
+    async fn download(&self, segment: &RemoteSegment, offsets: &Range<Offset>) -> io::Result<()> {
         let content = self.objects.segment_index(segment).await?;
-        let Some(first) = content.chunk_of(from).filter(|_| !is_planted!(UploadsAssumedIntact)) else {
+        let Some(first) = content.chunk_of(offsets.start).filter(|_| !is_planted!(UploadsAssumedIntact))
+        else {
             return Ok(());
         };
-        let end = content.chunk_of(segment.end.plus(-1)).map_or(content.chunks().len(), |last| last + 1);
+        let end = content.chunk_of(offsets.end.plus(-1)).map_or(content.chunks().len(), |last| last + 1);
         stream::iter((first..end).step_by(CHUNKS_PER_REQUEST))
             .map(|start| self.download_chunks(segment, &content, start..end.min(start + CHUNKS_PER_REQUEST)))
             .buffered(VERIFY_REQUESTS_MAX / 2)
@@ -71,7 +110,7 @@ impl ManifestWriter<'_> {
     }
 
     /// Fails while the log is damaged in `offsets`, because its repair may need the remote segments.
-    async fn require_local_copy(&self, offsets: Range<Offset>) -> Result<(), TieringError> {
+    pub(super) async fn require_local_copy(&self, offsets: Range<Offset>) -> Result<(), TieringError> {
         let partition = self.plane.partition(self.partition.key).ok_or(TieringError::NotLeader)?;
         crate::integrity::verify(self.plane, &partition, offsets.clone()).await?;
         Ok(partition.peek().as_leader_in(Some(self.epoch))?.0.check_undamaged(offsets)?)
