@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use model::Offset;
-use records::batch::Batches;
+use records::batch::{BatchRef, Batches};
 
 /// The position of a batch's magic byte. The fields before it are not covered by the batch's CRC, so a difference
 /// there may be damage to the local log.
@@ -21,7 +21,7 @@ pub fn first_difference(remote: &[u8], local: &[u8], offsets: Range<Offset>) -> 
         if next >= offsets.end {
             break;
         }
-        if remote.bytes()[MAGIC_POSITION..] != local.bytes()[MAGIC_POSITION..] && local.check_crc().is_ok() {
+        if !are_equal(&remote, &local) && local.check_crc().is_ok() {
             return Some(next);
         }
         next = remote.header.next_offset();
@@ -29,10 +29,19 @@ pub fn first_difference(remote: &[u8], local: &[u8], offsets: Range<Offset>) -> 
     None
 }
 
+/// In a topic that was compacted, each replica has rewritten the batches with tombstones or markers at its own time.
+fn are_equal(remote: &BatchRef<'_>, local: &BatchRef<'_>) -> bool {
+    let outline = |it: &BatchRef<'_>| (it.header.last_offset_delta, it.header.count, it.header.max_timestamp);
+    if remote.header.has_delete_horizon() || local.header.has_delete_horizon() {
+        return outline(remote) == outline(local);
+    }
+    remote.bytes()[MAGIC_POSITION..] == local.bytes()[MAGIC_POSITION..]
+}
+
 #[cfg(test)]
 mod tests {
-    use model::{LeaderEpoch, Offset};
-    use records::batch::{BatchBuilder, NewRecord};
+    use model::{LeaderEpoch, Offset, Timestamp};
+    use records::batch::{BatchBuilder, BatchRef, NewRecord};
 
     use super::first_difference;
 
@@ -68,6 +77,17 @@ mod tests {
         assert_eq!(compare(&batches(12, "cd ex"), 13, 16), Some(14));
         assert_eq!(compare(&batches(12, "cd ex"), 13, 14), None);
         assert_eq!(compare(&batches(10, "ab"), 10, 16), None);
+    }
+
+    #[test]
+    fn a_delete_horizon_is_no_difference() {
+        let original = batches(10, "ab");
+        for (retained, expected) in [([true, true], None), ([true, false], Some(10))] {
+            let (batch, mut cleaned) = (BatchRef::parse(&original).expect("valid"), Vec::new());
+            let records = batch.records(100).expect("valid");
+            records.retain(&retained, Some(Timestamp::new(7)), &mut cleaned).expect("no codec");
+            assert_eq!(compare(&cleaned, 10, 16), expected);
+        }
     }
 
     #[test]

@@ -80,7 +80,11 @@ impl Sources {
             partition.replicas.iter().copied().filter(|it| Some(*it) != except).collect();
         nodes.sort_by_key(|it| !partition.isr.contains(it));
         let mut ids: Vec<SourceId> = nodes.into_iter().map(SourceId::Broker).collect();
-        ids.extend(image.is_tiered(topic.name.as_str()).then_some(SourceId::Remote));
+        // After tiering is disabled, the leader keeps the remote segments until its log is intact.
+        let is_clearing = plane.remote_logs.is_some()
+            && partition.leader == Some(plane.options.node)
+            && plane.partition(key).is_some_and(|it| it.peek().awaits_clearing());
+        ids.extend((image.is_tiered(topic.name.as_str()) || is_clearing).then_some(SourceId::Remote));
         let query = |id: SourceId| async move {
             let queried = match id {
                 // A query would cost a timeout for each damaged log.

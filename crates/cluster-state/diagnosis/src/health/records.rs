@@ -239,7 +239,8 @@ fn fault_fix(cluster: &ClusterObservation, node: &NodeObservation, fault: &Repli
             "first follow the advice for `log-superseded`, which is reported for the same partition".to_owned()
         }
         (fault_kind::REMOTE_UNREADABLE, _) => format!(
-            "repair the access to the remote storage, or restore that object from a backup or an earlier version{skip}"
+            "repair the access to the remote storage, or restore that object from a backup or an earlier version. \
+             `kastle trash list` shows whether a broker still has a copy, which you can restore as a new topic{skip}"
         ),
         (fault_kind::REMOTE_DIVERGED, _) => {
             "the leader uploads its own records again. If you need the diverged ones, copy the segments out of the remote \

@@ -7,10 +7,10 @@ use std::time::Duration;
 use disk::{Disk, MemDisk, read_file, write_atomically};
 use tokio::time::sleep;
 
-use super::faulty::{Fault, RETRIES, check_stalled, fail_over, objects, start};
+use super::faulty::{Fault, RETRIES, check_stalled, fail_over, objects, stalls, start};
 use super::missing_objects::check_resumed;
-use super::{CONFIGS, EARLIEST_LOCAL, segments, write};
-use crate::support::records::{configure, offset_at};
+use super::{CONFIGS, EARLIEST_LOCAL, TIERED, read, segments, start_tiered, write};
+use crate::support::records::{configure, fetch, offset_at};
 use crate::support::run;
 
 const UPLOAD_TIME: Duration = Duration::from_secs(5);
@@ -74,4 +74,34 @@ fn a_store_that_damages_every_upload_is_reported_and_does_not_fill_up() {
         store.set(Fault::None);
         check_resumed(&leader, id, 20).await;
     });
+}
+
+#[test]
+fn a_log_is_repaired_before_disabled_tiering_removes_its_remote_copy() {
+    run(async {
+        let (cluster, client, leader, id) = start_tiered(2, TIERED, &CONFIGS[..2]).await;
+        write(&leader, 0..20).await;
+        sleep(UPLOAD_TIME).await;
+        cluster.disk(2).flip(Path::new("/data/t-0/00000000000000000003.log"), 66, 1).expect("it exists");
+        configure(&client, 2, "t", "remote.log.delete.on.disable", "true").await;
+        configure(&client, 2, "t", "remote.storage.enable", "false").await;
+        sleep(RETRIES).await;
+        read(&leader, id, 0, 20).await;
+        assert_eq!(stalls(&leader).await, "");
+    });
+}
+
+#[test]
+fn the_object_of_another_segment_is_not_served() {
+    for other in [0, 2] {
+        run(async move {
+            let (cluster, _, leader, id) = start_tiered(2, TIERED, &CONFIGS).await;
+            write(&leader, 0..20).await;
+            sleep(RETRIES).await;
+            let objects = objects(&cluster, ".segment");
+            let bytes = read_file(&cluster.shared, &objects[other], 1 << 20).expect("it exists");
+            write_atomically(&cluster.shared, &objects[1], &bytes).expect("no fault");
+            assert_eq!(fetch(&leader, id, 3, 500).await, "KAFKA_STORAGE_ERRORhw=-1");
+        });
+    }
 }

@@ -252,6 +252,7 @@ impl ManifestWriter<'_> {
             return Ok(Arc::default());
         }
         let mut manifest = self.read_newest(&listing).await?.unwrap_or_default();
+        Box::pin(self.require_local_copy(start..manifest.end().unwrap_or(start))).await?;
         let copies = self.copies();
         let removal = self.trash_rules().with_copies(&copies, &manifest).removal(&tiering_disabled());
         let restored: Vec<Timestamp> = copies.iter().filter_map(|it| it.diverged_at).collect();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::Offset;
 use net::Chunk;
+use records::batch::BatchHeader;
 use remote_storage::RemoteStorage;
 use removal::Permit;
 use tiering::names::{ManifestGeneration, ObjectName, SegmentId};
@@ -142,6 +143,12 @@ impl PartitionObjects {
             match bytes.get((range.start - start) as usize..(range.end - start) as usize) {
                 Some(chunk) if !content.is_intact(index, chunk) => {
                     Err(corrupt(&path, format!("chunk {index} does not match its checksum")))
+                }
+                Some(chunk)
+                    if index == 0
+                        && BatchHeader::parse(chunk).is_ok_and(|it| it.base_offset >= segment.end) =>
+                {
+                    Err(corrupt(&path, "the object has the records of a later segment"))
                 }
                 Some(chunk) if chunk.len() == bytes.len() => Ok(bytes.clone()),
                 // A slice would keep the whole response in memory after its other chunks are evicted.
