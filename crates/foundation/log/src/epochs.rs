@@ -49,6 +49,12 @@ pub enum EpochCheckpointError {
 }
 
 impl LeaderEpochCache {
+    /// Whether a batch has another epoch than the cache has for its offsets.
+    pub(crate) fn contradicts(&self, header: &BatchHeader) -> bool {
+        !header.is_legacy()
+            && self.epoch_for_offset(header.last_offset()).is_some_and(|it| it != header.leader_epoch)
+    }
+
     /// Reads the checkpoint in `dir`.
     pub fn load(disk: &dyn Disk, dir: &Path) -> Result<Self, EpochCheckpointError> {
         let path = dir.join(FILE_NAME);

@@ -40,6 +40,6 @@ pub use log_end::LogEnd;
 pub use options::LogConfig;
 pub use partition::{
     AppendError, ClosedLog, ClosedSegment, CompletedSync, FileSlice, LeaderAppendRules, Log, LogAppendInfo,
-    LogPrefetcher, PendingSync, ReadCheck, RecoveryParams, RecoveryReport, RetentionLimits, SegmentData,
-    TimestampAndOffset, ValidatedBatch,
+    LogPrefetcher, PendingSync, ReadCheck, ReadFinding, RecoveryParams, RecoveryReport, RetentionLimits,
+    SegmentData, TimestampAndOffset, ValidatedBatch,
 };

@@ -75,6 +75,10 @@ pub(crate) struct ManifestFile {
     pub contradicted: Vec<Range<Offset>>,
     /// Whether another replica may have the missing oldest segments, which were not listed.
     pub is_start_undecided: bool,
+    /// The first repaired segment whose transaction state was not rebuilt, because other damage remained.
+    pub unrebuilt_from: Option<Offset>,
+    /// Whether the file was older than the checkpoint at startup.
+    pub was_rolled_back: bool,
     prepared: u64,
     /// The number of the latest write that has started.
     started: Arc<Mutex<u64>>,

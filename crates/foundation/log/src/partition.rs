@@ -72,7 +72,7 @@ pub use open::{RecoveryParams, RecoveryReport};
 use preallocate::Preallocator;
 pub use prefetch::LogPrefetcher;
 pub use read::FileSlice;
-pub use read_check::ReadCheck;
+pub use read_check::{ReadCheck, ReadFinding};
 pub use removal::RetentionLimits;
 pub use timestamps::TimestampAndOffset;
 use truncate::PendingTruncation;

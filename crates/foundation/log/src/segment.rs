@@ -69,6 +69,8 @@ pub struct LogSegment {
     pub has_gaps: bool,
     /// Whether the last time index entry was verified against the log.
     pub is_time_index_verified: bool,
+    /// Whether the indexes of a closed, unverified segment were rebuilt from batches that may be damaged.
+    pub may_lack_timestamps: bool,
     /// The transactions aborted by markers in this segment.
     pub txn_index: TransactionIndex,
     /// Whether the transaction index was verified or was built by this process.
@@ -152,6 +154,7 @@ impl LogSegment {
             summary: (size == 0).then(|| SegmentSummary::new(base)),
             damage: Vec::new(),
             header_mismatch: None,
+            may_lack_timestamps: false,
             gap_hold: None,
         }
     }
@@ -298,6 +301,7 @@ impl LogSegment {
             (self.offsets, self.times) = (prefetched.offsets, prefetched.times);
             (self.max_timestamp, self.is_time_index_verified) =
                 (prefetched.max_timestamp, prefetched.is_time_index_verified);
+            self.may_lack_timestamps |= prefetched.may_lack_timestamps;
             self.indexes_loaded = true;
         }
         self.verified_range = prefetched.verified_range;

@@ -352,7 +352,9 @@ impl Verifier {
             if found.iter().any(|it| it.span.start < expected.size) || self.corrected == expected.digest {
                 found.append(&mut self.other_epochs);
             } else {
-                found.push(self.corrupt(expected.base..expected.end, 0..expected.size));
+                // Excess bytes have no offsets of their own.
+                let size = if expected.end < self.view.offsets.end { expected.size } else { self.view.size };
+                found.push(self.corrupt(expected.base..expected.end, 0..size));
             }
         }
         found.sort_by_key(|it| it.span.start);

@@ -211,3 +211,26 @@ fn an_auto_created_dlq_gets_the_defaults_of_the_brokers_file() {
         stop_separate(cluster).await;
     });
 }
+
+#[test]
+fn a_corrupt_batch_is_neither_delivered_nor_passed() {
+    // The base offset, the control flag, and a record.
+    for (position, bits) in [(7, 1), (22, 32), (66, 1)] {
+        run(async move {
+            let cluster = Cluster::start_configured(1, 1, SINGLE_NODE).await;
+            let client = cluster.client(1).await;
+            create(&client, "t", 1, 1, &[]).await;
+            let (_, id) = leader(&client, "t").await;
+            configure(&client, GROUP, "g", "share.auto.offset.reset", "earliest").await;
+            join(&cluster, &TestGroup::new("g"), &[0]).await;
+            for offset in [0, 2] {
+                assert_eq!(produce(&client, "t", -1, batch(&["a", "b"], None)).await, Ok(offset));
+            }
+            let segment = "/data/t-0/00000000000000000000.log".as_ref();
+            cluster.disk(1).flip(segment, position, bits).expect("it exists");
+            assert_eq!(share_fetch(&client, (id, 0), 0, None).await, []);
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            assert_eq!(cluster.node(1).log_work().integrity.detections, 1);
+        });
+    }
+}

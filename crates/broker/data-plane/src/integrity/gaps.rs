@@ -56,7 +56,7 @@ pub(super) async fn is_damage(plane: &PlaneState, partition: &Arc<Partition>, ga
     let (offsets, is_compacted) = {
         let state = partition.peek();
         let (log, Range { start, end }) = (state.log.as_ref()?, gap.offsets.clone());
-        if log.integrity(start..end) == Integrity::Damaged {
+        if log.integrity(start..end) == Integrity::Damaged || log.has_older_files() {
             return Some(true);
         }
         (

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use apply_plan::role::RolePlan;
-use log::{Log, LogError};
+use log::{Log, LogError, ReadFinding};
 use model::{ErrorCode, NodeId, Offset};
 use records::batch::Batches;
 
@@ -143,6 +143,13 @@ impl PlaneState {
         });
     }
 
+    /// Whether a read passes [`Partition::check_read`]. If not, queues the verification.
+    pub fn may_serve(&self, partition: &Partition, from: Offset, bytes_max: usize) -> bool {
+        let Some(suspect) = partition.check_read(from..WHOLE_LOG.end, bytes_max) else { return true };
+        self.suspect_range(partition.key, suspect);
+        false
+    }
+
     /// Queues a verification of the segment to which a file belongs, or of the first one for any other path.
     pub fn suspect_file(&self, key: PartitionKey, path: &Path) {
         let base = path.file_stem().and_then(|it| it.to_str()?.parse().ok());
@@ -206,13 +213,27 @@ impl Partition {
     /// cached.
     pub fn check_read(&self, offsets: Range<Offset>, bytes_max: usize) -> Option<Range<Offset>> {
         let from = offsets.start;
-        let check = self.peek().log.as_mut()?.begin_read_check(offsets, bytes_max.min(CHECKED_BYTES_MAX));
-        match check {
-            Ok(check) => check?.suspect_offsets(),
+        let (located, revision) = {
+            let mut state = self.peek();
+            let log = state.log.as_mut()?;
+            (log.begin_read_check(offsets, bytes_max.min(CHECKED_BYTES_MAX)), log.revision())
+        };
+        let check = match located {
+            Ok(check) => check?,
             Err(error @ (LogError::Corrupt { .. } | LogError::Io { .. })) if !error.is_exhausted() => {
-                Some(from..from.next())
+                return Some(from..from.next());
             }
-            Err(_) => None,
+            Err(_) => return None,
+        };
+        let at = from.max(check.base);
+        match check.run()? {
+            ReadFinding::Corrupt => Some(at..at.next()),
+            ReadFinding::Unverified(offsets) => Some(offsets),
+            ReadFinding::HeaderMismatch => {
+                let mut state = self.peek();
+                let log = state.log.as_mut()?;
+                (log.revision() != revision || log.report_mismatch_at(at).is_err()).then(|| at..at.next())
+            }
         }
     }
 }

@@ -29,9 +29,9 @@ use tokio::time::Instant;
 use wire::messages::FetchRequest;
 
 use crate::partitions::batch_traces::FetchRecipient;
-use crate::partitions::integrity::{CHECKED_BYTES_MAX, WHOLE_LOG};
+use crate::partitions::integrity::CHECKED_BYTES_MAX;
 use crate::partitions::partition::{
-    LogReadResult, Partition, PartitionActions, PartitionError, PartitionState, ReadParams,
+    LogReadResult, Partition, PartitionActions, PartitionError, PartitionKey, PartitionState, ReadParams,
 };
 use crate::partitions::plane::PlaneState;
 use crate::partitions::removal_facts;
@@ -82,14 +82,12 @@ pub async fn handle(
         let is_current = cold.is_empty();
         if !is_current {
             let (plane, is_consumer) = (&fetch.plane, fetch.reader.is_none());
-            if is_consumer {
-                fetch.checked = cold
-                    .iter()
-                    .map(|it| (it.partition.key, it.at.bytes_max.min(CHECKED_BYTES_MAX)))
-                    .collect();
-            }
             let prefetch = |read: ColdRead| read.prefetch(plane.clone(), is_consumer);
-            Box::pin(stream::iter(cold).for_each_concurrent(PREFETCHES_MAX, prefetch)).await;
+            let checked =
+                Box::pin(stream::iter(cold).map(prefetch).buffer_unordered(PREFETCHES_MAX).collect()).await;
+            if is_consumer {
+                fetch.checked = checked;
+            }
         }
         poll(fetch, is_current, deadline).await
     }))
@@ -165,21 +163,21 @@ struct ColdRead {
 }
 
 impl ColdRead {
-    /// A follower validates batches itself, and must not wait because of one partition.
-    async fn prefetch(self, plane: Arc<PlaneState>, is_consumer: bool) {
+    /// Returns the bytes that have passed their check, if any. A follower validates batches itself, and must not wait
+    /// because of one partition.
+    async fn prefetch(self, plane: Arc<PlaneState>, is_consumer: bool) -> (PartitionKey, Option<usize>) {
         let Self { partition, at, is_repeated } = self;
-        let key = partition.key;
+        let (key, shared) = (partition.key, plane.clone());
         let load = move || {
             partition.prefetch(|outline| outline.prefetch(at.offset, at.bytes_max, at.is_read_committed));
-            (is_consumer || is_repeated)
-                .then(|| partition.check_read(at.offset..WHOLE_LOG.end, at.bytes_max))?
+            (is_consumer || is_repeated) && shared.may_serve(&partition, at.offset, at.bytes_max)
         };
-        if let Some(suspect) = plane.options.blocking.run(load).await {
-            plane.suspect_range(key, suspect);
-            if is_consumer {
-                let _ = tokio::time::timeout(VERIFY_WAIT_MAX, plane.integrity.wait_until_verified(key)).await;
-            }
+        let mut has_passed = plane.options.blocking.run(load.clone()).await;
+        if is_consumer && !has_passed {
+            let _ = tokio::time::timeout(VERIFY_WAIT_MAX, plane.integrity.wait_until_verified(key)).await;
+            has_passed = plane.options.blocking.run(load).await;
         }
+        (key, has_passed.then_some(at.bytes_max.min(CHECKED_BYTES_MAX)))
     }
 }
 
@@ -321,7 +319,8 @@ impl FetchContext {
         let Some(at) = fetched.params else { return failed(ErrorCode::OffsetOutOfRange) };
         let bytes_max = at.bytes_max.min(left);
         let at = match self.checked.get(&partition.key) {
-            Some(&checked) => ReadParams {
+            Some(None) => return failed(ErrorCode::KafkaStorageError),
+            Some(&Some(checked)) => ReadParams {
                 bytes_max: bytes_max.min(checked),
                 at_least_one: is_empty,
                 may_block: true,

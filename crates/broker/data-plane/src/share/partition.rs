@@ -30,7 +30,6 @@ use share_partition::{
 };
 use tokio::sync::oneshot;
 
-use crate::partitions::integrity::are_valid_batches;
 use crate::partitions::partition::{Partition, PartitionError, ReadParams};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::traffic::TrafficCounter;
@@ -284,16 +283,17 @@ impl SharePartitionRuntime {
         result.map_or(bytes_max, |result| result.records.map_or(0, |slice| slice.len))
     }
 
-    /// Reads a slice, and validates it if it comes from the disk. After a failure, the log is verified.
+    /// Checks and reads a slice, because the group archives records that it passes. After a failure, the log is verified.
     fn read_batches(
         &self,
         from: Offset,
         slice: &log::FileSlice,
         aborted: &[log::transactions::AbortedTxn],
-        is_cold: bool,
     ) -> Option<ReadBatches> {
+        if !self.plane.may_serve(&self.partition, from, slice.len) {
+            return None;
+        }
         let read = match slice.read() {
-            Ok(bytes) if is_cold && !are_valid_batches(&bytes) => Err("a batch is corrupt".to_owned()),
             Ok(bytes) => ReadBatches::new(from, Bytes::from(bytes), aborted).map_err(|it| it.to_string()),
             Err(error) => Err(error.to_string()),
         };
@@ -395,7 +395,7 @@ impl SharePartitionRuntime {
                 }
                 Some(slice) => slice,
             };
-            let Some(batched) = self.read_batches(from, &slice, &result.aborted, may_block) else {
+            let Some(batched) = self.read_batches(from, &slice, &result.aborted) else {
                 return AcquireOutcome::Failed(ErrorCode::KafkaStorageError);
             };
             let has_more = slice.has_more && bytes_max < limit;

@@ -37,6 +37,12 @@ impl Log {
         })
     }
 
+    /// Whether an older copy has replaced the manifest. Compaction then explains no gap, because the segments before it
+    /// may be older too, and have keys that were deleted in it.
+    pub fn has_older_files(&self) -> bool {
+        self.manifest.was_rolled_back
+    }
+
     /// Ends the hold on the segment at `base`, which has no gap.
     pub fn release_hold(&mut self, base: Offset) {
         if let Ok(index) = self.segments.binary_search_by_key(&base, |it| it.base_offset) {

@@ -30,7 +30,7 @@ impl Log {
             if self.has_unexpected_offset(&batch.header, next) {
                 self.report_mismatch(self.segment_index(next), next)?;
             }
-            if self.has_unexpected_epoch(&batch.header) {
+            if self.epochs.contradicts(&batch.header) {
                 self.report_mismatch(index, next)?;
             }
             next = batch.header.next_offset();
@@ -67,9 +67,9 @@ impl Log {
         !header.is_legacy_wrapper() && summary.is_some_and(|it| (it.gaps_end..it.end).contains(&next))
     }
 
-    fn has_unexpected_epoch(&self, header: &BatchHeader) -> bool {
-        !header.is_legacy()
-            && self.epochs.epoch_for_offset(header.last_offset()).is_some_and(|it| it != header.leader_epoch)
+    /// Records an unexpected header in the segment that has `offset`. Fails until that segment was verified.
+    pub fn report_mismatch_at(&mut self, offset: Offset) -> Result<(), LogError> {
+        self.report_mismatch(self.segment_index(offset), offset)
     }
 
     pub(super) fn report_mismatch(&mut self, index: usize, offset: Offset) -> Result<(), LogError> {

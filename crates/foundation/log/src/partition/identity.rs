@@ -20,7 +20,7 @@ impl Log {
         let stored = PartitionMetadata::read(self.disk.as_ref(), &self.dir, entries);
         let path = self.dir.join(FILE_NAME);
         let is_damaged = |id: &TopicId| match &stored {
-            Ok(Some(it)) => differ_in_one_character(it.topic_id, *id),
+            Ok(Some(it)) => are_similar(it.topic_id, *id),
             Ok(None) => false,
             Err(error) => !error.is_temporary(),
         };
@@ -63,8 +63,8 @@ impl Log {
     }
 }
 
-/// Topic IDs are random, so one of two such IDs is corrupt.
-fn differ_in_one_character(one: TopicId, other: TopicId) -> bool {
-    one != other
-        && one.to_string().bytes().zip(other.to_string().bytes()).filter(|(a, b)| a != b).count() == 1
+/// Whether two IDs differ in less than half of their bytes. They are random, so one of them is then corrupt.
+fn are_similar(one: TopicId, other: TopicId) -> bool {
+    let (one, other) = (one.as_bytes(), other.as_bytes());
+    (1..one.len() / 2).contains(&one.iter().zip(other).filter(|(a, b)| a != b).count())
 }

@@ -107,8 +107,9 @@ impl Log {
     /// Rebuilds both indexes of a segment from its batches, up to the first corrupt one that is not known as damage.
     pub(super) fn rebuild_indexes(&mut self, index: usize) -> Result<(), LogError> {
         let file = self.segment_file(index)?;
-        let interval = self.config.index_interval_bytes;
+        let (interval, is_closed) = (self.config.index_interval_bytes, index + 1 < self.segments.len());
         let segment = &mut self.segments[index];
+        let indexed = segment.last_time_entry().map(|it| it.timestamp);
         let size = segment.size;
         let created_at = segment.created_at;
         let mut cursor = segment.cursor(file, 0);
@@ -123,11 +124,14 @@ impl Log {
                 Err(error) => break Some(error),
             }
         };
+        let has_lost_entries = segment.size < size || segment.max_timestamp.map(|it| it.timestamp) < indexed;
+        segment.may_lack_timestamps =
+            is_closed && segment.summary.is_none() && (has_lost_entries || segment.may_lack_timestamps);
         (segment.size, segment.created_at) = (size, created_at);
         if let Some(error) = error {
             return Err(self.scan_error(&self.segments[index], error));
         }
-        if index + 1 < self.segments.len() && !self.poisoned {
+        if is_closed && !self.poisoned && !self.segments[index].may_lack_timestamps {
             // Best effort: this only saves a later rebuild, and a read-only disk must still serve reads.
             let _ = self.segments[index].persist_indexes(self.disk.as_ref(), &self.dir, true);
         }

@@ -149,7 +149,7 @@ impl Log {
         params.first_dirty = params.first_dirty.max(log.read_compacted_end(&entries)?);
         let epochs_error = log.load_epochs()?;
         let mut first_epoch_start = log.epochs.starts().next();
-        let segments = log.load_segments(&entries, params.start_offset)?;
+        let segments = log.load_segments(&entries, &params)?;
         if segments.is_empty() {
             log.start_at(params.start_offset);
             // The lost first segment may have had the last records of a trash entry.

@@ -1,4 +1,4 @@
-//! Checks the batches of a read without the log's lock: their CRCs, and their offsets, which the CRC omits.
+//! Checks the batches of a read without the log's lock: their CRCs, and their offsets and leader epochs, which the CRC omits.
 //!
 //! Each batch must end where the next one starts, unless the log has gaps there. Transactional batches also need verified
 //! segments, because nothing else shows that a transaction index of Kafka is missing.
@@ -8,6 +8,7 @@ use std::ops::Range;
 use model::Offset;
 use records::batch::{BatchHeader, Batches, HEADER_BYTES};
 
+use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::partition::Log;
 use crate::partition::read::FileSlice;
@@ -17,6 +18,8 @@ const TRANSACTION_BYTES: u64 = 256 << 20;
 
 /// A located read.
 pub struct ReadCheck {
+    /// The base offset of the segment.
+    pub base: Offset,
     slice: FileSlice,
     /// The offsets of the segment that are known to have no gaps.
     contiguous: Range<Offset>,
@@ -24,10 +27,20 @@ pub struct ReadCheck {
     following_bytes: usize,
     /// The offset after those batches.
     following_end: Offset,
-    /// The requested offset.
-    from: Offset,
+    epochs: LeaderEpochCache,
     /// The unverified segments that may have the markers of the batches.
     unverified: Option<Range<Offset>>,
+}
+
+/// The reason why the batches of a read must be verified before they are served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadFinding {
+    /// A batch is unreadable or has a wrong CRC.
+    Corrupt,
+    /// A base offset or leader epoch is unexpected. See [`Log::report_mismatch_at`].
+    HeaderMismatch,
+    /// These segments may have markers that the transaction indexes lack.
+    Unverified(Range<Offset>),
 }
 
 impl Log {
@@ -45,18 +58,24 @@ impl Log {
         if next > offsets.start {
             return self.begin_read_check(next..offsets.end, bytes_max);
         }
+        Ok(Some(self.read_check(index, slice)))
+    }
+
+    /// Returns the check of batches of segment `index`.
+    pub(super) fn read_check(&self, index: usize, slice: FileSlice) -> ReadCheck {
         let segment = &self.segments[index];
         let slice_end = slice.position as u32 + slice.len as u32;
         let damage = segment.damage.iter().find(|it| it.span.start >= slice_end);
-        Ok(Some(ReadCheck {
+        ReadCheck {
             slice,
             contiguous: self.expected_summary(index).map(|it| it.gaps_end..it.end).unwrap_or_default(),
             following_bytes: damage.map_or(segment.size, |it| it.span.start).saturating_sub(slice_end)
                 as usize,
             following_end: damage.map_or(self.segment_end(index), |it| it.offsets.start),
-            from: offsets.start,
+            epochs: self.epochs.clone(),
             unverified: self.unverified_from(index),
-        }))
+            base: segment.base_offset,
+        }
     }
 
     /// Returns the offsets of the nearby segments from `first` on that no verification has read.
@@ -77,25 +96,36 @@ impl Log {
 }
 
 impl ReadCheck {
-    /// Reads the batches, and returns the offsets to verify before they are served. A concurrent truncation can make them
-    /// suspect too.
-    pub fn suspect_offsets(self) -> Option<Range<Offset>> {
+    /// Reads and checks the batches. A concurrent truncation can cause a finding too.
+    pub fn run(&self) -> Option<ReadFinding> {
         let len = self.slice.len + self.following_bytes.min(HEADER_BYTES);
-        match (FileSlice { len, ..self.slice.clone() }).read() {
-            Ok(bytes) if self.are_valid(&bytes) => self.unverified.filter(|_| {
-                Batches::new(&bytes).map_while(Result::ok).any(|it| it.header.is_transactional())
-            }),
-            _ => Some(self.from..self.from.next()),
+        let Ok(bytes) = (FileSlice { len, ..self.slice.clone() }).read() else {
+            return Some(ReadFinding::Corrupt);
+        };
+        let (batches, following) = bytes.split_at(self.slice.len);
+        if Batches::new(batches).any(|batch| batch.and_then(|it| it.check_crc()).is_err()) {
+            return Some(ReadFinding::Corrupt);
+        }
+        let headers = || Batches::new(batches).map_while(Result::ok).map(|it| it.header);
+        match &self.unverified {
+            Some(offsets) if headers().any(|it| it.is_transactional()) => {
+                Some(ReadFinding::Unverified(offsets.clone()))
+            }
+            _ => (!self.are_expected(headers(), following)).then_some(ReadFinding::HeaderMismatch),
         }
     }
 
-    /// Checks the batches and the header after them.
-    fn are_valid(&self, bytes: &[u8]) -> bool {
-        let (batches, following) = bytes.split_at(self.slice.len);
+    pub(super) fn has_header_mismatch(self) -> bool {
+        Self { unverified: None, ..self }.run() == Some(ReadFinding::HeaderMismatch)
+    }
+
+    /// Checks the `headers` of the batches, and the one after them.
+    fn are_expected(&self, headers: impl Iterator<Item = BatchHeader>, following: &[u8]) -> bool {
         let mut previous_end = None;
-        for batch in Batches::new(batches) {
-            let Ok(header) = batch.and_then(|it| it.check_crc().map(|()| it.header)) else { return false };
-            if previous_end.is_some_and(|end| !self.can_follow(&header, end)) {
+        for header in headers {
+            if self.epochs.contradicts(&header)
+                || previous_end.is_some_and(|end| !self.can_follow(&header, end))
+            {
                 return false;
             }
             previous_end = Some(header.next_offset());

@@ -435,12 +435,19 @@ impl Log {
         let keeps_state = !is_last
             && (repair.check.expected.is_some() || !repair.kept.is_empty())
             && !old[0].damage.iter().any(Damage::affects_transactions);
+        let first = self
+            .manifest
+            .unrebuilt_from
+            .map_or(offsets.start, |it| it.clamp(self.segments[0].base_offset, offsets.start));
+        let offsets = if is_last { first..offsets.end } else { offsets };
         manifest.replacement = Some(Replacement {
             offsets: if keeps_state { Range::default() } else { self.offsets_to_rebuild(offsets) },
             staged,
             obsolete,
         });
-        self.write_manifest(manifest, false)
+        self.write_manifest(manifest, false)?;
+        self.manifest.unrebuilt_from = (!is_last).then_some(first);
+        Ok(())
     }
 }
 

@@ -202,7 +202,8 @@ impl Log {
         let segment = &self.segments[index];
         let newest =
             segment.summary.map(|it| it.max_timestamp).or(segment.max_timestamp.map(|it| it.timestamp));
-        let is_known = segment.summary.is_some() || segment.damage.is_empty();
+        let is_known =
+            segment.summary.is_some() || (segment.damage.is_empty() && !segment.may_lack_timestamps);
         if let Some(newest) = newest.filter(|it| is_known && it.get() >= 0) {
             return Ok(newest);
         }

@@ -96,9 +96,9 @@ impl Log {
         }
     }
 
-    /// Checks the CRC of a batch of segment `index`, and returns its first record at or after `timestamp`.
+    /// Checks a batch of segment `index`, and returns its first record at or after `timestamp`.
     fn find_in_batch(
-        &self,
+        &mut self,
         index: usize,
         file_batch: &FileBatch,
         timestamp: Timestamp,
@@ -117,6 +117,9 @@ impl Log {
         batch.check_crc().map_err(|error| corrupt(error.to_string()))?;
         if batch.header.max_timestamp < timestamp {
             return Ok(None);
+        }
+        if self.read_check(index, slice).has_header_mismatch() {
+            self.report_mismatch(index, batch.header.base_offset)?;
         }
         let records = batch.records(DECOMPRESSED_BYTES_MAX).map_err(|error| corrupt(error.to_string()))?;
         for record in records.iter() {

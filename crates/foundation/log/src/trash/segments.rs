@@ -292,6 +292,15 @@ impl LogTrash {
         Ok(Clearance(()))
     }
 
+    /// Preserves a file in `dir` that does not belong to the log.
+    pub(crate) fn clear_stray(&self, dir: &Path, file: &LogSegment) -> io::Result<Clearance> {
+        if let Some((trash, partition)) = &self.0 {
+            let reason = Reason::new(TrashCause::Stray, "the manifest of the log does not list this segment");
+            trash.preserve_files(partition, dir, &[file_name(file.base_offset, LOG_SUFFIX)], &reason)?;
+        }
+        Ok(Clearance(()))
+    }
+
     /// Clears the files with these `names` that a crash left in `dir`. During a migration, they are preserved.
     pub(crate) fn clear_leftovers(&self, dir: &Path, names: &[String]) -> io::Result<Clearance> {
         if let Some((trash, partition)) = self.0.as_ref().filter(|_| !names.is_empty())

@@ -180,3 +180,34 @@ async fn restart(cluster: &mut Cluster) -> Client {
     wait_for_isr(&client, "t", "2 [2]").await;
     client
 }
+
+#[test]
+fn a_backup_that_is_copied_over_a_compacted_log_revives_no_key() {
+    for suffix in ["", ".log", "00000000000000000000.log"] {
+        run(async move {
+            let (mut cluster, client) = start("1").await;
+            let mut writer = RecordWriter::new(&client, "t");
+            for number in 0..60 {
+                writer.put(None, &format!("k{number}"), Some("old")).await;
+            }
+            sleep(Duration::from_secs(70)).await;
+            let (backup, mut tombstone) = (cluster.disk(3).deep_copy(), 0);
+            for number in 0..60 {
+                tombstone = writer.put(None, &format!("k{number}"), None).await;
+            }
+            compact_away(&mut writer, tombstone).await;
+            cluster.stop(3).await;
+            for (path, len) in backup.files() {
+                if path.starts_with("/data/t-0") && path.to_string_lossy().ends_with(suffix) {
+                    let bytes = read_file(&backup, &path, len).expect("it exists");
+                    write_atomically(cluster.disk(3), &path, &bytes).expect("no fault");
+                }
+            }
+            cluster.boot(3).await;
+            sleep(Duration::from_secs(60)).await;
+            cluster.stop(3).await;
+            cluster.stop(2).await;
+            assert_eq!(restart_and_fail_over(&mut cluster).await, writer.latest(), "*{suffix}");
+        });
+    }
+}

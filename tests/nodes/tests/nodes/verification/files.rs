@@ -58,3 +58,18 @@ fn a_fetch_at_a_lost_segment_returns_the_next_records() {
         assert_eq!(fetch(&client, id, 1, 0).await, "@2 a hw=3");
     });
 }
+
+#[test]
+fn a_stray_segment_goes_to_the_trash() {
+    run(async {
+        let (mut cluster, id) = start(&[2], "").await;
+        cluster.stop(2).await;
+        let stray = Path::new(LOG).join("00000000000000000009.log");
+        disk::write_atomically(cluster.disk(2), &stray, &batch(&["x"], None)).expect("no fault");
+        cluster.boot(2).await;
+        sleep(Duration::from_secs(30)).await;
+        let client = cluster.client(2).await;
+        assert_eq!(fetch(&client, id, 2, 0).await, "@2 a hw=3");
+        assert!(matches!(&trash::entries(&client).await[..], [it] if it.cause == "stray" && it.bytes > 0));
+    });
+}

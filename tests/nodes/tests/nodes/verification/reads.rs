@@ -105,3 +105,14 @@ fn a_leader_whose_partition_directory_is_an_older_backup_makes_no_follower_trunc
         }
     });
 }
+
+#[test]
+fn a_corrupt_batch_is_not_served_while_its_verification_fails() {
+    run(async {
+        let (cluster, id) = start(&[2], "").await;
+        let (client, disk) = (cluster.client(2).await, cluster.disk(2));
+        disk.flip(&Path::new(LOG).join("00000000000000000002.log"), 67, 1).expect("it exists");
+        disk.exhaust_descriptors_after(Some(0));
+        assert_eq!(fetch(&client, id, 2, 0).await, "KAFKA_STORAGE_ERRORhw=-1");
+    });
+}

@@ -41,8 +41,9 @@ pub(super) struct FetchContext {
     pub(super) propagates_high_watermark: bool,
     pub(super) bytes_min: usize,
     pub(super) bytes_max: usize,
-    /// The bytes of each partition that were prefetched and checked for a consumer. It gets no other cold records.
-    pub(super) checked: BTreeMap<PartitionKey, usize>,
+    /// The bytes of each partition that were prefetched and checked for a consumer, or `None` after a failed check. It gets
+    /// no other cold records.
+    pub(super) checked: BTreeMap<PartitionKey, Option<usize>>,
     pub(super) session: SessionMode,
     /// The partitions of the request, or of its session.
     pub(super) partitions: SessionPartitions,

@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use model::Offset;
 use share_partition::DlqBatch;
 
+use crate::partitions::partition::PartitionError;
 use crate::share::dlq::{DlqProgress, PendingDlqRecords, SourceRecords};
 use crate::share::partition::{READ_BYTES_MAX, SharePartitionRuntime, SharePhase};
 use crate::share::stats::ShareCounter;
@@ -79,7 +80,7 @@ async fn originals(share_partition: Arc<SharePartitionRuntime>, range: Range<Off
     records.unwrap_or_else(|| SourceRecords::read(range, &[], 0))
 }
 
-/// Returns `None` while a download is pending.
+/// Returns `None` while a download, a verification or a repair is pending.
 fn read(share_partition: &SharePartitionRuntime, range: Range<Offset>) -> Option<SourceRecords> {
     let at = share_partition.read_params(range.start, READ_BYTES_MAX, &share_partition.settings(), true);
     let now = share_partition.plane.options.clock.now();
@@ -88,7 +89,11 @@ fn read(share_partition: &SharePartitionRuntime, range: Range<Offset>) -> Option
         (replica.read_as_consumer(now, &at, false), replica.settings.topic.decompressed_record_bytes_max)
     };
     let bytes = match out {
+        _ if !share_partition.plane.may_serve(&share_partition.partition, range.start, READ_BYTES_MAX) => {
+            return None;
+        }
         Ok(out) => out.records?.read().unwrap_or_default(),
+        Err(PartitionError::Log(log::LogError::Damaged { .. })) => return None,
         Err(_) => Vec::new(),
     };
     Some(SourceRecords::read(range, &bytes, decompressed_bytes_max as usize))

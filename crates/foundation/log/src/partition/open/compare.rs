@@ -49,6 +49,7 @@ impl Log {
         self.manifest.listed_end = self.manifest.listed_end.max(self.manifest.contents.end());
         if let Some(prefix) = params.synced_prefix.filter(|it| Some(it.topic_id) == self.topic_id) {
             if generation < Some(prefix.generation) {
+                self.manifest.was_rolled_back = !self.manifest.contents.segments.is_empty();
                 // The manifest was lost, and a new one must not reach the generation of this prefix.
                 (self.manifest.contents.generation, self.manifest.is_dirty) =
                     (prefix.generation.wrapping_add(1), true);
@@ -115,13 +116,13 @@ impl Log {
     pub(super) fn load_segments(
         &mut self,
         entries: &[DirEntry],
-        start: Offset,
+        params: &RecoveryParams,
     ) -> Result<Vec<LogSegment>, LogError> {
         let bases = entries.iter().filter(|it| !it.is_dir).filter_map(|it| parse_name(&it.name, LOG_SUFFIX));
         let mut segments = bases.map(|base| self.load_segment(base)).collect::<Result<Vec<_>, _>>()?;
         segments.sort_by_key(|it| it.base_offset);
-        self.remove_stray_segments(&mut segments)?;
-        let manifest = &self.manifest.contents;
+        self.remove_stray_segments(&mut segments, params)?;
+        let (manifest, start) = (&self.manifest.contents, params.start_offset);
         let listed = manifest.segments.values().map(|it| (it.base, it.end));
         let required: Vec<_> =
             listed.chain(manifest.damage.iter().rev().map(|it| (it.segment, it.offsets.end))).collect();
@@ -152,27 +153,47 @@ impl Log {
         Ok(segments)
     }
 
-    /// Removes the empty files that would hide the rest of a listed segment.
-    fn remove_stray_segments(&mut self, segments: &mut Vec<LogSegment>) -> Result<(), LogError> {
+    /// Moves the files that cannot belong to the listed log to the trash.
+    fn remove_stray_segments(
+        &mut self,
+        segments: &mut Vec<LogSegment>,
+        params: &RecoveryParams,
+    ) -> Result<(), LogError> {
         let mut index = 1;
         while let Some(stray) = segments.get(index) {
-            let previous = &segments[index - 1];
-            let listed = self.manifest.contents.segments.get(&previous.base_offset);
-            if stray.size > 0
-                || !listed.is_some_and(|it| it.size == previous.size && stray.base_offset < it.end)
-            {
+            if !self.is_stray(&segments[..index], stray, params) {
                 index += 1;
                 continue;
             }
             let path = stray.path(&self.dir);
             self.trash
-                .clear_leftovers(&self.dir, &[])
+                .clear_stray(&self.dir, stray)
                 .and_then(|clearance| remove::segment(self.disk.as_ref(), &self.dir, stray, &clearance))
                 .map_err(LogError::io("remove", &path))?;
-            self.repairs.push(format!("{}: removed an empty file within another segment", path.display()));
+            self.repairs.push(format!(
+                "{}: the file is not part of this log; any records are in the trash",
+                path.display()
+            ));
             segments.remove(index);
         }
         Ok(())
+    }
+
+    /// Whether `file` starts within a listed segment, or beyond the end of a log that was closed.
+    fn is_stray(&self, earlier: &[LogSegment], file: &LogSegment, params: &RecoveryParams) -> bool {
+        let manifest = &self.manifest.contents;
+        let Some(previous) = earlier.iter().rev().find(|it| it.size > 0) else { return false };
+        let Some(listed) = manifest.segments.get(&previous.base_offset) else { return false };
+        let is_unchanged = listed.size == previous.size;
+        if file.base_offset < listed.end {
+            // Older files would revive the keys that compaction has deleted.
+            return is_unchanged || listed.end <= manifest.compacted_end;
+        }
+        is_unchanged
+            && params.clean_shutdown
+            && params.recovery_point == listed.end
+            && file.base_offset > listed.end
+            && manifest.end() == listed.end
     }
 
     /// Whether `segment` is the one that is listed at `base`, under a lower name.

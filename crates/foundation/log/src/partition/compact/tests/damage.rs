@@ -167,6 +167,21 @@ fn a_repair_ends_a_transaction_that_a_corrupt_header_opened() {
 }
 
 #[test]
+fn the_last_repair_rebuilds_the_state_that_earlier_ones_kept() {
+    let text = format!("9@0t: a={0}, commit9 / y={0}, y=2 / z=1", "1".repeat(100));
+    let disk = MemDisk::new();
+    let mut log = build(&disk, &text, Codec::None);
+    log.flush().expect("no fault");
+    inject(&disk, &mut log, 0, Fault::Flip(50, 1));
+    log.remove_snapshots(|_, _| true).and_then(|()| log.reload_producers(Offset::ZERO)).expect("no fault");
+    log.write_producer_snapshot(Offset::new(2)).expect("no fault");
+    inject(&disk, &mut log, 2, PAYLOAD);
+    assert_eq!((log.last_stable_offset(Offset::new(5)).get(), verify(&mut log).len()), (0, 2));
+    repair(&mut log, &mut [intact(&text)], RepairScope::Ranges).expect("repaired");
+    assert_eq!(log.last_stable_offset(Offset::new(5)).get(), 5);
+}
+
+#[test]
 fn a_verification_rebuilds_a_missing_transaction_index_that_has_no_checksum() {
     for text in ["9@0t: a=1, abort9 / z=1", "9@0t: a=1 / abort9 / z=1"] {
         let disk = MemDisk::new();

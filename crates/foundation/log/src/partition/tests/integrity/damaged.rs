@@ -159,3 +159,15 @@ fn a_truncation_in_a_removed_directory_completes_once_that_is_recreated() {
     append(&mut log, 2, 1).expect("no fault");
     assert_eq!((verify(&mut log), log.end_offset().get()), (vec![], 10));
 }
+
+#[test]
+fn a_file_within_a_listed_segment_or_beyond_the_end_is_not_part_of_the_log() {
+    for (base, len) in [(12, 100), (32, 100), (50, 100), (50, 0)] {
+        let disk = MemDisk::new();
+        let log = filled(&disk, SEGMENT_BYTES);
+        disk::write_atomically(&disk, &path(base), &vec![7; len]).expect("no fault");
+        let mut log = restart(&log, RecoveryParams { clean_shutdown: true, ..checkpoint(&log) });
+        assert_eq!((verify(&mut log), log.end_offset().get()), (vec![], 40), "{base}");
+        assert_contains(&mut log, 0, 40);
+    }
+}

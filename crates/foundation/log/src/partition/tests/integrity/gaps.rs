@@ -111,9 +111,8 @@ fn a_renamed_segment_is_missing_and_hides_no_records() {
     let log = filled(&disk, SEGMENT_BYTES);
     disk.rename(&path(20), &path(14)).expect("exists");
     let mut log = restart(&log, checkpoint(&log));
-    assert_eq!(log.take_contradicted(), vec![range(10, 20)]);
-    assert!(read_at(&mut log, 14).is_err());
-    assert!(damage(&log).contains(&(20, 30)));
+    assert_eq!(damage(&log), [(20, 30)]);
+    assert_serves_around(&mut log, &(20..30));
 }
 
 #[test]

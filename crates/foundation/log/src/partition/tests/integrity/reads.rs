@@ -3,13 +3,12 @@
 use super::*;
 
 fn passes(log: &mut Log, from: i64, bytes_max: usize) -> bool {
-    log.begin_read_check(range(from, 40), bytes_max)
-        .is_ok_and(|it| it.expect("a batch").suspect_offsets().is_none())
+    log.begin_read_check(range(from, 40), bytes_max).is_ok_and(|it| it.expect("a batch").run().is_none())
 }
 
 #[test]
-fn no_read_of_a_batch_with_a_changed_base_offset_or_record_passes_its_check() {
-    let faults = (0..8).map(|bit| Fault::Flip(7, 1 << bit)).chain([PAYLOAD]);
+fn no_read_of_a_batch_with_a_changed_base_offset_epoch_or_record_passes_its_check() {
+    let faults = (0..8).map(|bit| Fault::Flip(7, 1 << bit)).chain([Fault::Flip(15, 4), PAYLOAD]);
     for (fault, offset) in faults.flat_map(|it| [20, 22, 28, 30, 38].map(|offset| (it, offset))) {
         for bytes_max in [1, 1_000] {
             let disk = MemDisk::new();
@@ -70,5 +69,35 @@ fn no_flipped_bit_changes_the_topic_id() {
         disk::write_atomically(&disk, &file, &intact).expect("no fault");
         disk.flip(&file, bit / 8, 1 << (bit % 8)).expect("it exists");
         assert_eq!(restart(&log, checkpoint(&log)).topic_id(), log.topic_id(), "{bit}");
+    }
+}
+
+#[test]
+fn a_timestamp_lookup_returns_no_changed_offset() {
+    for offset in [20, 24, 28] {
+        let disk = MemDisk::new();
+        let mut log = filled(&disk, SEGMENT_BYTES);
+        let time = log.batch_at(Offset::new(offset)).expect("intact").expect("a batch").max_timestamp;
+        inject(&disk, &mut log, offset, Fault::Flip(7, 2));
+        assert!(log.find_timestamp(time).is_err(), "{offset}");
+    }
+}
+
+#[test]
+fn unknown_damage_does_not_make_an_unlisted_segment_older() {
+    for fault in [Fault::Zeroed, Fault::Truncated(0), Fault::Flip(42, 16)] {
+        let disk = MemDisk::new();
+        let mut log = filled(&disk, SEGMENT_BYTES);
+        let newest = log.largest_timestamp(1).expect("no fault");
+        inject(&disk, &mut log, 18, fault);
+        disk.open(&path(10), OpenMode::WriteExisting)
+            .and_then(|it| it.set_modified(newest))
+            .expect("it exists");
+        disk.remove_file(&Path::new(DIR).join(MANIFEST_FILE)).expect("it exists");
+        for _ in 0..2 {
+            log = restart(&log, checkpoint(&log));
+            log.load_indexes(1).expect("no fault");
+            assert!(log.largest_timestamp(1).expect("no fault") >= newest, "{fault:?}");
+        }
     }
 }
