@@ -281,7 +281,8 @@ fn required_odd_fault(mutant: Mutant) -> Option<OddFault> {
 /// Returns the damage that exposes a mutant of verification or repair, or `None` for any other mutant.
 fn required_damage(mutant: Mutant) -> Option<Vec<DamageFault>> {
     Some(match mutant {
-        Mutant::ReadSkipsDamage | Mutant::ChecksumUnchecked => vec![DamageFault::PayloadBit],
+        Mutant::ReadSkipsDamage => vec![DamageFault::PayloadBit],
+        Mutant::ChecksumUnchecked => vec![DamageFault::CatchUpBit],
         Mutant::UnsyncedSegmentListed => Vec::new(),
         Mutant::RepairDigestUnchecked => vec![DamageFault::SourceAltered],
         Mutant::UploadUnverified => vec![DamageFault::CachedEpochBit],
@@ -308,10 +309,9 @@ fn required_migration_faults(mutant: Mutant) -> Option<Vec<MigrationFault>> {
 /// Returns the faults that a mutant needs, for those that random faults rarely expose.
 fn required_faults(mutant: Mutant) -> Option<Vec<FaultKind>> {
     match mutant {
-        // A follower must catch up from a log that has a flipped bit.
-        Mutant::ChecksumUnchecked => Some(vec![FaultKind::KillOne]),
         Mutant::UnsyncedSegmentListed => Some(vec![FaultKind::PowerOne]),
         Mutant::ReadSkipsDamage
+        | Mutant::ChecksumUnchecked
         | Mutant::RepairDigestUnchecked
         | Mutant::UploadUnverified
         | Mutant::ScrubReadsCache => Some(Vec::new()),

@@ -212,7 +212,8 @@ impl RemoteStorage for Directory {
         let read = move |disk: &dyn Disk| {
             let len = usize::try_from(range.end - range.start).map_err(|_| io::ErrorKind::InvalidInput)?;
             let mut bytes = vec![0; len];
-            let read_len = disk.open(&from, OpenMode::Read)?.read_at(&mut bytes, range.start)?;
+            // The page cache would hide damage until the local copies are deleted.
+            let read_len = disk.open_uncached(&from)?.read_at(&mut bytes, range.start)?;
             if read_len == len { Ok(Bytes::from(bytes)) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
         };
         self.step("read", &path, read).await

@@ -75,7 +75,7 @@ pub(crate) struct ManifestFile {
     pub contradicted: Vec<Range<Offset>>,
     /// Whether another replica may have the missing oldest segments, which were not listed.
     pub is_start_undecided: bool,
-    /// The first repaired segment whose transaction state was not rebuilt, because other damage remained.
+    /// The first segment that was repaired while other damage remained. Its transaction state may include that damage.
     pub unrebuilt_from: Option<Offset>,
     /// Whether the file was older than the checkpoint at startup.
     pub was_rolled_back: bool,

@@ -12,6 +12,7 @@
 //! ```
 
 mod controllers;
+mod fetch_timeout;
 mod follow;
 mod inspect;
 mod leader_connection;

@@ -153,17 +153,9 @@ fn coordinator_loads_a_log_with_a_corrupt_offset_only_after_its_repair() {
             }
             let first = group.coordinator(&cluster).await;
             let others = [first % 3 + 1, (first + 1) % 3 + 1];
-            let is_written = |(path, len): &(PathBuf, u64)| {
-                let path = path.to_string_lossy();
-                *len > 0 && path.contains("/__consumer_offsets-") && path.ends_with(".log")
-            };
-            let flip = |cluster: &Cluster| {
-                for disk in others.map(|node| cluster.disk(node)) {
-                    let (log, _) = disk.files().into_iter().find(is_written).expect("commits were written");
-                    disk.flip(&log, byte, 4).expect("within the file");
-                }
-            };
-            flip(&cluster);
+            for disk in others.map(|node| cluster.disk(node)) {
+                disk.flip(&written_log(disk).0, byte, 4).expect("within the file");
+            }
             cluster.kill_for_restart(first);
             group.bootstrap_node = others[0];
             tokio::time::sleep(Duration::from_secs(5)).await;
@@ -176,6 +168,42 @@ fn coordinator_loads_a_log_with_a_corrupt_offset_only_after_its_repair() {
             assert_eq!(group.offsets(&cluster, "t", &[0]).await, "8");
         });
     }
+}
+
+#[test]
+fn coordinator_skips_no_commit_whose_base_offset_was_lowered() {
+    run(async {
+        // Each read of the coordinator has one batch.
+        let (mut cluster, _client) =
+            start_cluster(3, format!("{FEW_PARTITIONS}offsets.load.buffer.size=1\n").leak()).await;
+        let mut group = TestGroup::new("g");
+        assert_eq!(group.commit(&cluster, "t", &[(0, 1)]).await, "t-0 NONE");
+        assert_eq!(group.commit(&cluster, "t", &[(0, 2), (1, 2)]).await, "t-0 NONE t-1 NONE");
+        assert_eq!(group.commit(&cluster, "t", &[(1, 3)]).await, "t-1 NONE");
+        let first = group.coordinator(&cluster).await;
+        let others = [first % 3 + 1, (first + 1) % 3 + 1];
+        for disk in others.map(|node| cluster.disk(node)) {
+            let (log, len) = written_log(disk);
+            let bytes = disk::read_file(disk, &log, len).expect("it exists");
+            let second = ::records::batch::BatchHeader::parse(&bytes).expect("a batch").size_bytes;
+            disk.flip(&log, second as u64 + 7, 1).expect("within the file");
+        }
+        cluster.kill_for_restart(first);
+        group.bootstrap_node = others[0];
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        cluster.boot(first).await;
+        tokio::time::sleep(Duration::from_secs(30)).await;
+        assert_eq!(group.offsets(&cluster, "t", &[0, 1]).await, "2 3");
+    });
+}
+
+/// Returns the segment of `__consumer_offsets` that has records, and its size.
+fn written_log(disk: &disk::MemDisk) -> (PathBuf, u64) {
+    let is_written = |(path, len): &(PathBuf, u64)| {
+        let path = path.to_string_lossy();
+        *len > 0 && path.contains("/__consumer_offsets-") && path.ends_with(".log")
+    };
+    disk.files().into_iter().find(is_written).expect("commits were written")
 }
 
 #[test]

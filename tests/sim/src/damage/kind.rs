@@ -37,6 +37,8 @@ kinds! {
     TailOffsetBit = "tail-offset-bit",
     /// The same, in the leader epoch.
     TailEpochBit = "tail-epoch-bit",
+    /// A payload bit flips in the last committed batch while another node is down, which then catches up.
+    CatchUpBit = "catch-up-bit",
 }
 
 impl DamageFault {

@@ -60,7 +60,9 @@ impl TargetLog {
             is_cached,
         };
         let mut edits = vec![match fault {
-            DamageFault::PayloadBit | DamageFault::SourceAltered => flip_payload(batch, rng),
+            DamageFault::PayloadBit | DamageFault::SourceAltered | DamageFault::CatchUpBit => {
+                flip_payload(batch, rng)
+            }
             DamageFault::LengthBit => flip(LENGTH_END, false),
             DamageFault::OffsetBit | DamageFault::TailOffsetBit => {
                 (offsets, altered) = (None, Some((Offset::new(base.get() ^ (1_i64 << bit)), epoch, crc)));
@@ -110,6 +112,9 @@ impl TargetLog {
 
     /// Returns the suitable batches of the oldest, the last or any segment.
     fn choose_segment(&self, fault: DamageFault, rng: &mut Rng) -> Option<Vec<&StoredBatch>> {
+        if fault == DamageFault::CatchUpBit {
+            return self.batches.last().map(|it| vec![it]);
+        }
         if fault.is_in_tail() {
             return self.batches.last().filter(|it| it.offsets.start >= self.synced_end).map(|it| vec![it]);
         }

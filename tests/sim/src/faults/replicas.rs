@@ -26,6 +26,8 @@ const REPLICAS_MAX: usize = 3;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Time limit for the scrub to find all damage, and for its repair.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time for a killed node to leave the ISRs, and for further writes.
+const LAG_TIME: Duration = Duration::from_secs(4);
 /// Time for two passes of the scrub.
 const DETECTION_TIME: Duration = Duration::from_secs(12);
 
@@ -37,6 +39,9 @@ impl Nemesis {
         let cluster = self.cluster.clone();
         if fault == DamageFault::RolledBack {
             return self.roll_back(node).await;
+        }
+        if fault == DamageFault::CatchUpBit {
+            return self.damage_before_catch_up(node).await;
         }
         if cluster.spec.damage_faults.is_some()
             && self.rng.u8(..4) == 0
@@ -62,6 +67,22 @@ impl Nemesis {
             sleep(DETECTION_TIME).await;
         }
         Some(format!("{fault} while {}: {details:?}", if is_stopped { "stopped" } else { "running" }))
+    }
+
+    /// Damages records on `node` that another node has yet to fetch.
+    async fn damage_before_catch_up(&mut self, node: NodeId) -> Option<String> {
+        let cluster = self.cluster.clone();
+        let others = Vec::from_iter(cluster.spec.nodes().filter(|it| *it != node));
+        let are_running = others.iter().all(|it| cluster.machine(*it).node().is_some());
+        let lagging = self.rng.choice(others).filter(|_| are_running && !self.has_damage(None))?;
+        cluster.kill(lagging);
+        sleep(LAG_TIME).await;
+        let details = ReplicaStates::of(&cluster)
+            .and_then(|it| self.damage_replicas(node, DamageFault::CatchUpBit, &it));
+        cluster.boot(lagging);
+        // The digest of unsynced batches would not survive a kill.
+        sleep(DETECTION_TIME).await;
+        Some(format!("{} while node {lagging} was down: {details:?}", DamageFault::CatchUpBit))
     }
 
     /// Ends the damage that is no longer in the files.
@@ -105,7 +126,7 @@ impl Nemesis {
             details.push(detail);
             if fault == DamageFault::SourceAltered {
                 details.extend(self.alter_source(&now));
-            } else if self.rng.bool() {
+            } else if fault != DamageFault::CatchUpBit && self.rng.bool() {
                 for peer in replicas.iter().filter(|it| it.key == replica.key && it.node != node) {
                     details.extend(self.damage_replica(peer, fault, &now, &now));
                 }

@@ -8,9 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use apply_plan::role::RolePlan;
-use log::{Log, LogError, ReadFinding};
+use log::{Log, LogError, ReadCheck, ReadFinding};
 use model::{ErrorCode, NodeId, Offset};
-use records::batch::Batches;
 
 use crate::partitions::integrity_state::GapWait;
 use crate::partitions::partition::{Partition, PartitionError, PartitionKey, PartitionState};
@@ -212,6 +211,20 @@ impl Partition {
     /// Checks a read, and returns the offsets to verify before it is served. Blocks on the file system, unless the read is
     /// cached.
     pub fn check_read(&self, offsets: Range<Offset>, bytes_max: usize) -> Option<Range<Offset>> {
+        self.run_check(offsets, bytes_max, |check| check)
+    }
+
+    /// Like [`Self::check_read`], for a reader that replays the transaction markers itself.
+    pub fn check_replay(&self, from: Offset, bytes_max: usize) -> Option<Range<Offset>> {
+        self.run_check(from..WHOLE_LOG.end, bytes_max, ReadCheck::without_transactions)
+    }
+
+    fn run_check(
+        &self,
+        offsets: Range<Offset>,
+        bytes_max: usize,
+        adapt: fn(ReadCheck) -> ReadCheck,
+    ) -> Option<Range<Offset>> {
         let from = offsets.start;
         let (located, revision) = {
             let mut state = self.peek();
@@ -219,7 +232,7 @@ impl Partition {
             (log.begin_read_check(offsets, bytes_max.min(CHECKED_BYTES_MAX)), log.revision())
         };
         let check = match located {
-            Ok(check) => check?,
+            Ok(check) => adapt(check?),
             Err(error @ (LogError::Corrupt { .. } | LogError::Io { .. })) if !error.is_exhausted() => {
                 return Some(from..from.next());
             }
@@ -236,13 +249,4 @@ impl Partition {
             }
         }
     }
-}
-
-/// Whether `bytes` are whole batches with valid CRCs and increasing offsets.
-pub fn are_valid_batches(bytes: &[u8]) -> bool {
-    let end = Batches::new(bytes).try_fold(Offset::ZERO, |next, batch| {
-        let batch = batch.ok()?;
-        (batch.check_crc().is_ok() && next <= batch.header.base_offset).then(|| batch.header.next_offset())
-    });
-    end.is_some()
 }

@@ -26,7 +26,7 @@ use replica::ReplicaRole;
 
 pub use self::mirror::{MirrorWriteError, MirroredLog};
 use crate::partitions::durability;
-use crate::partitions::integrity::{WHOLE_LOG, are_valid_batches};
+use crate::partitions::integrity::{CHECKED_BYTES_MAX, WHOLE_LOG};
 use crate::partitions::partition::{self, LeaderAppendError, Partition, PartitionError, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::removal_facts;
@@ -313,7 +313,9 @@ impl LeaderHandle {
     /// Reads whole batches from the one that contains `from`: about `bytes_max` bytes, but at least one
     /// batch. Returns `None` at the log end, and waits at an unexplained gap.
     pub async fn read(&self, from: Offset, bytes_max: usize) -> Result<Option<Vec<u8>>, LeaderHandleError> {
+        let bytes_max = bytes_max.min(CHECKED_BYTES_MAX);
         loop {
+            self.check_batches(from, bytes_max).await?;
             let this = self.clone();
             let read = self.blocking().run(move || this.read_blocking(from, bytes_max)).await;
             let is_at_gap = matches!(
@@ -325,6 +327,20 @@ impl LeaderHandle {
             }
             self.plane.handle_gap(&self.partition);
             tokio::time::sleep(GAP_BACKOFF).await;
+        }
+    }
+
+    /// Has suspect batches verified, so that their read fails if they are damaged.
+    async fn check_batches(&self, from: Offset, bytes_max: usize) -> Result<(), LeaderHandleError> {
+        loop {
+            let partition = self.partition.clone();
+            let check = move || partition.check_replay(from, bytes_max);
+            let Some(suspect) = self.blocking().run(check).await else { return Ok(()) };
+            self.plane.suspect_range(self.partition.key, suspect);
+            tokio::time::sleep(REPAIR_INTERVAL).await;
+            if self.offsets().is_none() || self.plane.stop.is_cancelled() {
+                return Err(LeaderHandleError::NotLeader(PartitionError::NotLeader));
+            }
         }
     }
 
@@ -340,11 +356,7 @@ impl LeaderHandle {
             })?
         };
         let Some(slice) = slice else { return Ok(None) };
-        let read = slice.read();
-        if !read.as_ref().is_ok_and(|bytes| are_valid_batches(bytes)) {
-            self.plane.suspect(self.partition.key, from);
-        }
-        read.map(Some).map_err(|source| {
+        slice.read().map(Some).map_err(|source| {
             let path = self.partition.name.to_string().into();
             LeaderHandleError::Log(log::LogError::Io { action: "read", path, source }.into())
         })

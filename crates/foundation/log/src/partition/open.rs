@@ -27,6 +27,7 @@ use model::{LeaderEpoch, Offset, TopicId, is_planted};
 use records::batch::{BatchError, BatchRef};
 use removal::Proposal;
 
+use crate::dirs::log_dir::MANIFEST_FILE;
 use crate::epochs::{EpochCheckpointError, LeaderEpochCache};
 use crate::partition::read::FileSlice;
 use crate::partition::{Log, LogConfig, LogError, temp_files};
@@ -180,7 +181,14 @@ impl Log {
             }
             first_epoch_start = log.epochs.starts().next();
         }
+        let has_lost_start = matches!(epochs_error, Some(EpochCheckpointError::Missing))
+            && params.synced_prefix.is_some()
+            && entries.iter().all(|it| it.name != MANIFEST_FILE);
         log.verify_epochs(epochs_error, rescanned)?;
+        if has_lost_start {
+            // Both files that record deletions are gone, so the oldest segments may have been removed with them.
+            log.epochs.lower_start(params.start_offset);
+        }
         let is_trusted = (params.clean_shutdown || params.verifies_start) && !log.epochs_verified;
         log.verify_start_offset(first_epoch_start.filter(|_| is_trusted), params.start_offset);
         log.confirm_start_offset(log.manifest.contents.deleted_end.unwrap_or_default().min(log.start_offset));

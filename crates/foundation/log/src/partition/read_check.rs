@@ -115,8 +115,9 @@ impl ReadCheck {
         }
     }
 
-    pub(super) fn has_header_mismatch(self) -> bool {
-        Self { unverified: None, ..self }.run() == Some(ReadFinding::HeaderMismatch)
+    /// Returns the check for a reader that does not use the transaction indexes.
+    pub fn without_transactions(self) -> Self {
+        Self { unverified: None, ..self }
     }
 
     /// Checks the `headers` of the batches, and the one after them.

@@ -439,7 +439,8 @@ impl Log {
             .manifest
             .unrebuilt_from
             .map_or(offsets.start, |it| it.clamp(self.segments[0].base_offset, offsets.start));
-        let offsets = if is_last { first..offsets.end } else { offsets };
+        let follows_others = is_last && self.manifest.unrebuilt_from.is_some();
+        let offsets = if follows_others { first..self.end_offset.next() } else { offsets };
         manifest.replacement = Some(Replacement {
             offsets: if keeps_state { Range::default() } else { self.offsets_to_rebuild(offsets) },
             staged,

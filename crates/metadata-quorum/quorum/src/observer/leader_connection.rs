@@ -18,6 +18,7 @@ use net::{ConnectError, ConnectOptions, Connection, Dialer, LogLimiter, SendErro
 
 use super::ObserverOptions;
 use super::controllers::ControllerSelector;
+use super::fetch_timeout::FetchTimeout;
 use super::requests::{self, MetadataFetchContext, MetadataFetchError, MetadataFetchResult, ReportedLeader};
 use crate::contact::LeaderContact;
 use crate::history::CommittedBatchId;
@@ -30,6 +31,7 @@ const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
 /// The connection to the leader, and the state of leader discovery.
 pub(crate) struct LeaderConnection {
     fetch_context: MetadataFetchContext,
+    fetch_timeout: FetchTimeout,
     controllers: ControllerSelector,
     /// For the controller that is in use.
     dialer: Option<Arc<Dialer>>,
@@ -78,6 +80,7 @@ impl LeaderConnection {
     pub(crate) fn new(options: &ObserverOptions) -> Self {
         Self {
             fetch_context: MetadataFetchContext::new(options),
+            fetch_timeout: FetchTimeout::new(options.tuning.fetch_timeout),
             controllers: ControllerSelector::new(options),
             dialer: None,
             connection: None,
@@ -130,12 +133,15 @@ impl LeaderConnection {
             }
         }
         let connection = self.connect().await?;
+        let (_, epoch) = self.controllers.leader_and_epoch();
+        self.fetch_context.timeout = self.fetch_timeout.next(epoch);
         if let Some(committed) = committed.filter(|_| !self.is_verified) {
             return self.verify(&connection, committed).await;
         }
-        let (_, epoch) = self.controllers.leader_and_epoch();
+        let sent_at = tokio::time::Instant::now();
         let response = requests::fetch(&connection, &self.fetch_context, epoch, end, last_epoch).await;
         let fetched = self.handle_response(response)?;
+        self.fetch_timeout.record_response(sent_at.elapsed());
         self.finish_verification(Ok(()))?;
         Ok(fetched)
     }
@@ -287,7 +293,10 @@ impl LeaderConnection {
         outcome.map_err(|error| {
             let (seen, peer) = (self.trusted.1, self.peer());
             match &error {
-                MetadataFetchError::Send(SendError::TimedOut { .. }) => self.controllers.skip(&peer),
+                MetadataFetchError::Send(SendError::TimedOut { .. }) => {
+self.fetch_timeout.record_timeout();
+self.controllers.skip(&peer);
+}
                 _ => self.forget_leader_at(&peer),
             }
             // The higher epoch may have come from a leader of another history.

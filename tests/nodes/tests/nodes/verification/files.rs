@@ -73,3 +73,17 @@ fn a_stray_segment_goes_to_the_trash() {
         assert!(matches!(&trash::entries(&client).await[..], [it] if it.cause == "stray" && it.bytes > 0));
     });
 }
+
+#[test]
+fn the_oldest_segments_are_repaired_although_the_files_that_listed_them_are_gone() {
+    run(async {
+        let (mut cluster, id) = start(&[2, 3], "").await;
+        cluster.stop(2).await;
+        for name in ["00000000000000000000.log", "leader-epoch-checkpoint", MANIFEST_FILE] {
+            cluster.disk(2).remove_file(&Path::new(LOG).join(name)).expect("it exists");
+        }
+        cluster.boot(2).await;
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(fetch(&cluster.client(2).await, id, 0, 0).await, "@0 a hw=3");
+    });
+}

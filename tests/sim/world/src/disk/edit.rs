@@ -117,8 +117,19 @@ mod tests {
     use std::path::Path;
 
     use disk::{Disk, read_file, write_atomically};
+    use remote_storage::{Directory, RemoteStorage};
 
     use super::{FileEdit, SimDisk};
+
+    #[tokio::test]
+    async fn the_page_cache_hides_no_flip_in_a_remote_directory() {
+        let (disk, path) = (SimDisk::new(0), Path::new("/f"));
+        let process = disk.process();
+        write_atomically(&process, path, b"abc").unwrap();
+        disk.edit(path, &FileEdit::Flip { position: 1, bits: 1, is_cached: true }).unwrap();
+        let store = Directory::new(std::sync::Arc::new(process), net::Blocking::Inline, "/".into());
+        assert_eq!(store.read("f", 0..3).await.unwrap(), b"acc"[..]);
+    }
 
     #[test]
     fn the_page_cache_hides_a_flip_until_the_next_process() {
