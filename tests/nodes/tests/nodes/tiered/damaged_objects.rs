@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::faulty::{Fault, RETRIES, check_stalled, fail_over, objects, stalls, start};
 use super::missing_objects::check_resumed;
 use super::{CONFIGS, EARLIEST_LOCAL, TIERED, read, segments, start_tiered, write};
-use crate::support::records::{configure, fetch, offset_at};
+use crate::support::records::{configure, fetch, offset_at, wait_for_isr};
 use crate::support::run;
 
 const UPLOAD_TIME: Duration = Duration::from_secs(5);
@@ -104,4 +104,32 @@ fn the_object_of_another_segment_is_not_served() {
             assert_eq!(fetch(&leader, id, 3, 500).await, "KAFKA_STORAGE_ERRORhw=-1");
         });
     }
+}
+
+#[test]
+fn a_remote_segment_is_verified_again_for_each_local_one() {
+    run(async {
+        let (mut cluster, _, client, id) = start(&CONFIGS[..1]).await;
+        cluster.stop(3).await;
+        let first = cluster.client(2).await;
+        write(&first, 0..20).await;
+        // Only node 3 divides these records into small segments.
+        configure(&client, 2, "t", CONFIGS[1].0, CONFIGS[1].1).await;
+        sleep(UPLOAD_TIME).await;
+        write(&first, 20..22).await;
+        cluster.extra = format!("{TIERED}replica.fetch.max.bytes=100\n").leak();
+        cluster.boot(3).await;
+        sleep(RETRIES).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        let leader = fail_over(&mut cluster, &client).await;
+        configure(&client, 2, "t", CONFIGS[2].0, "1000").await;
+        sleep(RETRIES).await;
+        let start = offset_at(&leader, "t", EARLIEST_LOCAL).await;
+        assert!((1..15).contains(&start), "{start}");
+        cluster.shared.flip(&objects(&cluster, ".segment")[0], 1_200, 1).expect("it exists");
+        configure(&client, 2, "t", CONFIGS[2].0, CONFIGS[2].1).await;
+        sleep(RETRIES).await;
+        assert!(offset_at(&leader, "t", EARLIEST_LOCAL).await > start);
+        read(&leader, id, start, 22).await;
+    });
 }
