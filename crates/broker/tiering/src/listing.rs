@@ -139,7 +139,7 @@ impl Listing {
     }
 
     /// Segments that `manifest` does not name.
-    pub(crate) fn unnamed(&self, manifest: &Manifest) -> impl Iterator<Item = SegmentId> {
+    pub fn unnamed(&self, manifest: &Manifest) -> impl Iterator<Item = SegmentId> {
         let named = manifest.ids();
         self.segments.iter().copied().filter(move |id| !named.contains(id))
     }

@@ -74,12 +74,7 @@ pub enum ManifestError {
 impl Manifest {
     /// Encodes the manifest of `owner` as text, without its trash notes.
     pub fn encode_for(&self, owner: ObjectOwner) -> String {
-        self.encode_after(Self::header(owner))
-    }
-
-    /// Returns the first lines of the manifests of `owner`.
-    pub fn header(owner: ObjectOwner) -> String {
-        format!("{FIRST_LINE}\nstart {}\n", owner.0)
+        self.encode_after(format!("{FIRST_LINE}\nstart {}\n", owner.0))
     }
 
     /// Encodes the manifest without an owner, as earlier releases do.
@@ -118,13 +113,13 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// Like [`Manifest::decode`], but fails if the manifest names another owner.
-    pub fn decode_for(bytes: &[u8], owner: ObjectOwner) -> Result<Self, ManifestError> {
+    /// Like [`Manifest::decode`], but fails if the manifest names another owner. Also returns whether it names one.
+    pub fn decode_for(bytes: &[u8], owner: ObjectOwner) -> Result<(Self, bool), ManifestError> {
         let manifest = Self::decode(bytes)?;
         let mut starts = bytes.split(|it| *it == b'\n').skip(1).map_while(|it| it.strip_prefix(b"start "));
         match (starts.next(), starts.next()) {
             (Some(stored), Some(_)) if stored != owner.0.to_string().as_bytes() => Err(ManifestError::Owner),
-            _ => Ok(manifest),
+            (_, second) => Ok((manifest, second.is_some())),
         }
     }
 
@@ -341,8 +336,8 @@ mod tests {
         let [own, other] = [0, 1].map(|it| ObjectOwner::new("t", PartitionIndex::new(it)));
         let empty = Manifest::new(Offset::new(600));
         let text = empty.encode_for(own);
-        assert_eq!(Manifest::decode_for(text.as_bytes(), own).as_ref(), Ok(&empty));
+        assert_eq!(Manifest::decode_for(text.as_bytes(), own), Ok((empty.clone(), true)));
         assert_eq!(Manifest::decode_for(text.as_bytes(), other), Err(ManifestError::Owner));
-        assert_eq!(Manifest::decode_for(empty.encode().as_bytes(), other), Ok(empty));
+        assert_eq!(Manifest::decode_for(empty.encode().as_bytes(), other), Ok((empty, false)));
     }
 }

@@ -236,16 +236,18 @@ fn fault_fix(cluster: &ClusterObservation, node: &NodeObservation, fault: &Repli
     let is_superseded = superseded.any(|it| it.topic == *topic && it.partition == *partition);
     match (fault.kind, intact_replica(cluster, id, fault)) {
         (fault_kind::SEGMENT_MISSING, _) if is_superseded => {
-            "first follow the advice for `log-superseded`, which is reported for the same partition".to_owned()
+            "first follow the advice for `log-superseded`, which is reported for the same partition"
+                .to_owned()
         }
         (fault_kind::REMOTE_UNREADABLE, _) => format!(
             "repair the access to the remote storage, or restore that object from a backup or an earlier version. \
              `kastle trash list` shows whether a broker still has a copy, which you can restore as a new topic{skip}"
         ),
-        (fault_kind::REMOTE_DIVERGED, _) => {
-            "the leader uploads its own records again. If you need the diverged ones, copy the segments out of the remote \
-             storage before retention deletes them. `kastle log dump` reads them".to_owned()
-        }
+        (fault_kind::REMOTE_DIVERGED, _) => format!(
+            "the leader uploads the records of its local log again. If you need the diverged ones, find their entry with \
+             `kastle trash list`, and run `kastle trash restore {topic}` before retention deletes them. `kastle log dump` \
+             also reads the segments"
+        ),
         (fault_kind::REPLICAS_DIFFER, _) => format!(
             "keep all replicas, and do not reassign the partition yet: each may have the only copy of some records. Copy \
              {path} and the same directory of each other replica to a place outside log.dirs. `kastle replicas verify \

@@ -8,6 +8,8 @@ use std::time::Duration;
 use disk::{Disk, MemDisk, read_file, write_atomically};
 use private_rpc::diagnosis::{TrashQuery, fault_kind};
 use private_rpc::operations::{DescribeNode, RestoreRecords};
+use tiering::names::SegmentId;
+use tiering::{Manifest, RemoteSegment};
 use tokio::time::sleep;
 
 use super::faulty::{Fault, RETRIES, check_stalled, fail_over, objects, stalls, start};
@@ -297,5 +299,41 @@ fn the_segments_before_a_manifest_without_an_owner_are_kept_and_reported() {
         assert_eq!(objects(&cluster, ".segment")[..5], stored[..5]);
         let facts = leader.invoke(DescribeNode {}).await.expect("the facts").records.expect("it is a broker");
         assert!(facts.faults.iter().any(|it| it.kind == fault_kind::REMOTE_DIVERGED));
+    });
+}
+
+#[test]
+fn the_folder_of_another_topic_from_an_earlier_release_is_not_served() {
+    run(async {
+        let (mut cluster, _, client, id) = start(&CONFIGS).await;
+        let leader = cluster.client(2).await;
+        create_on(&client, "u", &[2], &CONFIGS).await;
+        wait_for_isr(&leader, "u", "2 [2]").await;
+        write(&leader, 0..20).await;
+        for offset in 0..20 {
+            assert_eq!(produce(&leader, "u", -1, batch(&["xx"], None)).await, Ok(offset));
+        }
+        sleep(UPLOAD_TIME).await;
+        let manifests = objects(&cluster, ".manifest");
+        let (own, foreign) = (&manifests[0], manifests.last().expect("of u"));
+        let content = |path: &Path| read_file(&cluster.shared, path, 1 << 20).expect("it exists");
+        let source = Manifest::decode(&content(foreign)).expect("it is valid");
+        let (mut ownerless, mut copies) = (Manifest::default(), Vec::new());
+        for segment in source.segments() {
+            let id = SegmentId { attempt: 1, ..segment.id };
+            ownerless.add(RemoteSegment { id, ..*segment }, source.epochs());
+            copies.push((id.to_string(), content(&foreign.with_file_name(segment.id.to_string()))));
+        }
+        copies.push(("0000000000-0000000099.manifest".to_owned(), ownerless.encode().into()));
+        for (name, bytes) in &copies {
+            write_atomically(&cluster.shared, &own.with_file_name(name), bytes).expect("no fault");
+        }
+        let leader = fail_over(&mut cluster, &client).await;
+        check_stalled(&cluster, 3, "has other records than the newest manifest").await;
+        for (name, _) in &copies {
+            cluster.shared.remove_file(&own.with_file_name(name)).expect("it exists");
+        }
+        sleep(RETRIES).await;
+        read(&leader, id, 0, 20).await;
     });
 }

@@ -40,8 +40,8 @@ struct StoredLog {
     segments: Vec<RemoteSegment>,
     /// The end of the segments whose downloads have a result.
     checked_end: Offset,
-    /// The chunk with the last record that the follower deletes, or empty.
-    last_chunk: Bytes,
+    /// The batch with the last record that the follower deletes, or empty.
+    last_batch: Bytes,
 }
 
 /// Advances the log start offset to that of the leader, if this replica still follows it.
@@ -57,7 +57,7 @@ pub async fn release_uploaded(
         (partition.remote_objects(remote_logs), StoredLog { start: end, ..StoredLog::default() });
     let checking = async {
         stored = read_with_retries(&objects, end).await?;
-        stored.read_last_chunk(&objects, end).await?;
+        stored.read_last_batch(&objects, end).await?;
         stored.validate(&objects, start..verified_start, &remote_logs.verify_requests).await
     };
     match timeout(CHECK_TIMEOUT, checking).await.unwrap_or_else(|late| Err(late.into())) {
@@ -117,7 +117,7 @@ fn advance_start(
     let offsets = log.start_offset()..end;
     let last = end.plus(-1);
     let batch = log.read(last, 0, end, true).ok().flatten().and_then(|it| it.read().ok()).unwrap_or_default();
-    let parts = match tiering::first_difference(&stored.last_chunk, &batch, last..end) {
+    let parts = match tiering::first_difference(&stored.last_batch, &batch, last..end) {
         Some(_) => vec![(end, RemoteCopy::Incomplete)],
         None => stored.compare(offsets, |offset| log.bytes_below(offset)),
     };
@@ -135,17 +135,10 @@ fn advance_start(
 }
 
 impl StoredLog {
-    /// Downloads the chunk with the record before `end`.
-    async fn read_last_chunk(&mut self, objects: &PartitionObjects, end: Offset) -> io::Result<()> {
+    /// Downloads the batch with the record before `end`.
+    async fn read_last_batch(&mut self, objects: &PartitionObjects, end: Offset) -> io::Result<()> {
         let Some(segment) = self.overlapping(&(end.plus(-1)..end)).pop() else { return Ok(()) };
-        let download = async {
-            let content = objects.segment_index(&segment).await?;
-            if let Some(index) = content.chunk_of(end.plus(-1)) {
-                self.last_chunk = objects.chunk(&segment, &content, index).await?;
-            }
-            Ok(())
-        };
-        let result = download.await;
+        let result = objects.batch_at(&segment, end.plus(-1)).await.map(|it| self.last_batch = it);
         self.remove_if_damaged(&segment, result)
     }
 
@@ -233,7 +226,7 @@ mod tests {
             start: Offset::new(start),
             segments: segments.collect(),
             checked_end: Offset::new(30),
-            last_chunk: Bytes::new(),
+            last_batch: Bytes::new(),
         };
         let parts = stored.compare(Offset::ZERO..Offset::new(30), |end| Ok(end.get().unsigned_abs().min(20)));
         let parts: Vec<String> = parts.iter().map(|(end, copy)| format!("{copy:?} {end}")).collect();

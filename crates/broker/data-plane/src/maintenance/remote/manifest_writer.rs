@@ -18,6 +18,7 @@
 mod copy;
 mod gap;
 mod history;
+mod ownerless;
 mod restored;
 mod unlisted;
 mod verify;
@@ -108,6 +109,18 @@ pub enum TieringError {
         /// The partition's folder.
         folder: String,
     },
+    /// The manifest names no partition, and a segment that it does not list contradicts it.
+    #[error(
+        "{folder}/{segment} has other records than the newest manifest lists at its offsets; nothing was deleted. If \
+         objects of another partition were copied into the folder, move them all out of it, including their manifests; \
+         `kastle log dump` shows a segment's records. Otherwise move this segment to a backup"
+    )]
+    MixedLogs {
+        /// The unlisted segment.
+        segment: SegmentId,
+        /// The partition's folder.
+        folder: String,
+    },
     /// The metadata that disables tiering may be older than the remote segments.
     #[error(
         "tiering is disabled, but {0} has segments that may be newer than that config, as after a quorum recovery or \
@@ -137,7 +150,9 @@ impl TieringError {
     /// The kind of stall that it causes.
     pub fn cause(&self) -> Option<StallCause> {
         Some(match self {
-            Self::Store(_) | Self::Location(_) | Self::Listing(_) => StallCause::Storage,
+            Self::Store(_) | Self::Location(_) | Self::Listing(_) | Self::MixedLogs { .. } => {
+                StallCause::Storage
+            }
             Self::Gap { gap, .. } | Self::GapInTrash { gap, .. } => StallCause::Gap(gap.end()),
             Self::Fenced { .. } => StallCause::Fenced,
             Self::Disabled(_) => StallCause::Disabled,
@@ -431,10 +446,10 @@ impl ManifestWriter<'_> {
             return Err(IncompleteListing(committed.to_string()).into());
         }
         let (mut manifest, has_owner) = self.objects.manifest_with_owner(newest).await?;
-        if !has_owner {
-            self.partition.peek().remote.writes.ownerless_epoch = Some(self.epoch);
-        }
         self.objects.attach_trash(&mut manifest, newest, listing).await?;
+        if !has_owner {
+            Box::pin(self.check_ownerless(&mut manifest, listing)).await?;
+        }
         // A missing segment may return after a recovery has dropped it.
         let listed = manifest.ids().intersection(listing.segments()).copied().collect();
         *self.partition.peek().remote.writes.known(self.epoch) = listed;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use model::{Offset, is_planted};
 use net::Chunk;
-use records::batch::BatchHeader;
+use records::batch::{BatchHeader, Batches};
 use remote_storage::RemoteStorage;
 use removal::Permit;
 use tiering::names::{ManifestGeneration, ObjectName, ObjectOwner, SegmentId};
@@ -65,8 +65,7 @@ impl PartitionObjects {
     pub async fn manifest_with_owner(&self, generation: ManifestGeneration) -> io::Result<(Manifest, bool)> {
         let path = self.path(&generation);
         let bytes = self.store.read_all(&path).await?;
-        let manifest = Manifest::decode_for(&bytes, self.owner).map_err(|error| corrupt(&path, error))?;
-        Ok((manifest, bytes.starts_with(Manifest::header(self.owner).as_bytes())))
+        Manifest::decode_for(&bytes, self.owner).map_err(|error| corrupt(&path, error))
     }
 
     /// Adds its trash notes to the manifest of `generation`. An earlier release writes none, so those of an earlier
@@ -176,6 +175,15 @@ impl PartitionObjects {
     ) -> io::Result<()> {
         let _permit = permits.acquire().await;
         self.chunks(segment, content, indexes).await?.into_iter().try_for_each(|it| it.map(drop))
+    }
+
+    /// Downloads the batch that has `offset`, or the first one after it. The result is empty if the segment has none.
+    pub async fn batch_at(&self, segment: &RemoteSegment, offset: Offset) -> io::Result<Bytes> {
+        let content = self.segment_index(segment).await?;
+        let Some(index) = content.chunk_of(offset) else { return Ok(Bytes::new()) };
+        let chunk = self.chunk(segment, &content, index).await?;
+        let batch = Batches::new(&chunk).flatten().find(|it| it.header.next_offset() > offset);
+        Ok(batch.map(|it| chunk.slice_ref(it.bytes())).unwrap_or_default())
     }
 
     /// Downloads one chunk of a segment and validates its checksum.

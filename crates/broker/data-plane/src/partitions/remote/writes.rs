@@ -34,8 +34,6 @@ pub struct RemoteWrites {
     discarded: VecDeque<SegmentId>,
     /// The stored segments that were in a manifest which the leader of this epoch has read or committed.
     known: (LeaderEpoch, BTreeSet<SegmentId>),
-    /// The last leader epoch that began with a manifest without an owner. It may be that of another partition.
-    pub ownerless_epoch: Option<LeaderEpoch>,
     /// The uploads of records whose remote copy was invalid.
     pub replacements: AttemptCounter,
     /// The failed downloads of a verification.

@@ -234,13 +234,8 @@ impl ManifestWriter<'_> {
             if start <= segment.base() || segment.end < start {
                 continue;
             }
-            let download = async {
-                let content = self.objects.segment_index(segment).await?;
-                let index = content.chunk_of(start.plus(-1)).ok_or(io::ErrorKind::UnexpectedEof)?;
-                self.objects.chunk(segment, &content, index).await
-            };
-            let chunk = self.unless_lost(download.await).await?.unwrap_or_default();
-            if Batches::new(&chunk)
+            let batch = self.unless_lost(self.objects.batch_at(segment, start.plus(-1)).await).await?;
+            if Batches::new(&batch.unwrap_or_default())
                 .flatten()
                 .any(|it| it.header.next_offset() == start && it.header.crc == crc)
             {

@@ -75,20 +75,27 @@ impl ManifestWriter<'_> {
         Ok((pending, listing, obsolete))
     }
 
-    /// A segment is diverged if nothing has deleted its records: the remote log has others at its offsets, it was
-    /// missing at a restore, or only a manifest that may be another partition's starts after it.
+    /// A segment is diverged if nothing has deleted its records: the remote log has others at its offsets, or it was
+    /// missing at a restore.
     fn with_adopted(&self, committed: &Manifest, found: Vec<RemoteSegment>) -> Manifest {
         let restore = self.last_restore().filter(|it| it.accepts_gap);
-        let is_ownerless = self.partition.peek().remote.writes.ownerless_epoch == Some(self.epoch);
         let (diverged, others): (Vec<_>, Vec<_>) = found.into_iter().partition(|it| {
             (committed.start() <= it.base() && Some(it.end) <= committed.end())
-                || (is_ownerless && it.base() < committed.start())
                 || restore.as_ref().is_some_and(|restore| it.id.epoch.get() < restore.first_leader_epoch)
         });
         let mut manifest = committed.clone();
         manifest.add_diverged(diverged);
         self.trash_rules().adopt(&mut manifest, others);
         manifest
+    }
+
+    /// Returns the manifest entry for `id`. The retention of records without timestamps starts now.
+    pub(super) async fn inspect_unlisted(&self, id: SegmentId) -> io::Result<RemoteSegment> {
+        let mut segment = self.objects.inspect(id).await?.segment;
+        if segment.max_timestamp.get() < 0 {
+            segment.max_timestamp = self.plane.options.clock.agreed().stamp;
+        }
+        Ok(segment)
     }
 
     /// Returns the manifest entry for `id`, or `None` if listed segments have all of its batches.
@@ -98,10 +105,7 @@ impl ManifestWriter<'_> {
         manifest: &Manifest,
         listing: &Listing,
     ) -> io::Result<Option<RemoteSegment>> {
-        let mut segment = self.objects.inspect(id).await?.segment;
-        if segment.max_timestamp.get() < 0 {
-            segment.max_timestamp = self.plane.options.clock.agreed().stamp;
-        }
+        let segment = self.inspect_unlisted(id).await?;
         let mut listed: Vec<RemoteSegment> =
             manifest.segments().iter().chain(manifest.apart()).copied().collect();
         listed
