@@ -122,6 +122,11 @@ impl MemDisk {
         self.lock().unfreed = is_delayed.then_some(0);
     }
 
+    /// Makes the creation of a directory fail unless `bytes` are free.
+    pub fn require_space_for_dirs(&self, bytes: u64) {
+        self.lock().dir_bytes = bytes;
+    }
+
     /// Makes the disk say that it preallocates by itself, as XFS does.
     pub fn report_preallocation(&self) {
         self.lock().reports_preallocation = true;
@@ -236,6 +241,7 @@ impl Disk for MemDisk {
             return Ok(());
         }
         state.check_mutation()?;
+        state.check_capacity(state.dir_bytes)?;
         state.create_dirs(dir)
     }
 

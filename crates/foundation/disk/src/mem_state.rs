@@ -67,6 +67,7 @@ pub struct MemDiskState {
     pub capacity: Option<u64>,
     pub read_only: bool,
     pub ignores_case: bool,
+    pub dir_bytes: u64,
     pub reports_preallocation: bool,
     pub fail_next_sync: bool,
     /// The number of mutations so far. All mutations fail once it reaches `stop_after`.

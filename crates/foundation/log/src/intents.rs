@@ -1,11 +1,12 @@
 //! The file `kastle-append-intents`, which announces the leader epochs and the offset gaps of unsynced batches.
 //!
 //! A CRC omits the base offset and the leader epoch, and only synced batches have a stored digest. Both fields follow from
-//! the previous batch, except at a new epoch or a gap. The log writes those here before it appends them.
+//! the previous batch, except at a new epoch or a gap. The log writes those here before it appends them. It also writes the CRC
+//! of each segment's first batch, which tells the segment from the file of another log.
 //!
 //! ```text
 //! VERSION CRC32C_OF_THE_OTHER_LINES
-//! GAPS_END ALLOWS_GAPS
+//! GAPS_END ALLOWS_GAPS, followed by BASE FIRST_CRC for each segment
 //! EPOCH START, for each epoch
 //! ```
 
@@ -17,6 +18,8 @@ use crate::summary::Fields;
 
 /// Keeps the file within one page. Nothing is known about the batches of older epochs.
 const EPOCHS_MAX: usize = 64;
+/// A segment is listed in the manifest soon after its roll.
+const SEGMENTS_MAX: usize = 16;
 
 /// The contents of the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,6 +30,8 @@ pub(crate) struct AppendIntents {
     pub allows_gaps: bool,
     /// The epoch of the batches from each offset on. The offsets ascend.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The base offsets of the last segments, with the CRCs of their first batches.
+    segments: Vec<(Offset, u32)>,
 }
 
 /// The intents of an open log.
@@ -58,7 +63,7 @@ pub(crate) struct IntentCheck {
 impl AppendIntents {
     /// Returns intents that exclude nothing below `end`.
     pub fn new(end: Offset) -> Self {
-        Self { gaps_end: end, allows_gaps: false, epochs: Vec::new() }
+        Self { gaps_end: end, allows_gaps: false, epochs: Vec::new(), segments: Vec::new() }
     }
 
     /// Whether all batches from `offset` on are announced to have `epoch`.
@@ -84,21 +89,38 @@ impl AppendIntents {
         (epoch != header.leader_epoch).then_some(epoch)
     }
 
+    /// Announces the `first` batch of the segment at `base`, in place of the segments that were truncated.
+    pub fn begin_segment(&mut self, base: Offset, first: &BatchHeader) {
+        self.segments.retain(|it| it.0 < base);
+        self.segments.push((base, first.crc));
+        if self.segments.len() > SEGMENTS_MAX {
+            self.segments.remove(0);
+        }
+    }
+
+    /// Whether the segment at `base` was announced with another batch than `first`.
+    pub fn is_other_segment(&self, base: Offset, first: &BatchHeader) -> bool {
+        self.segments.iter().any(|it| it.0 == base && it.1 != first.crc)
+    }
+
     /// Parses the lines after the checksum.
     pub fn parse(text: &str) -> Option<Self> {
         let mut lines = text.lines().map(Fields::of);
-        let mut gaps = lines.next()?;
+        let mut first = lines.next()?;
         let epochs = lines.map(|mut it| Some((LeaderEpoch::new(it.parse()?), it.offset()?)));
         Some(Self {
-            gaps_end: gaps.offset()?,
-            allows_gaps: gaps.parse()?,
+            gaps_end: first.offset()?,
+            allows_gaps: first.parse()?,
+            segments: std::iter::from_fn(|| first.offset().zip(first.parse())).collect(),
             epochs: epochs.collect::<Option<_>>()?,
         })
     }
 
     /// Returns the text of the file.
     pub fn encode(&self) -> String {
-        let mut text = format!("{} {}\n", self.gaps_end, self.allows_gaps);
+        let mut text = format!("{} {}", self.gaps_end, self.allows_gaps);
+        text.extend(self.segments.iter().map(|(base, crc)| format!(" {base} {crc}")));
+        text.push('\n');
         text.extend(self.epochs.iter().map(|(epoch, start)| format!("{epoch} {start}\n")));
         with_checksum(&text)
     }

@@ -3,6 +3,7 @@
 //! ```text
 //! VERSION CRC32C_OF_THE_OTHER_LINES
 //! log GENERATION COMPACTED_END
+//! owner TOPIC_ID PARTITION
 //! start OFFSET CAUSE
 //! deleted END
 //! unexplained START
@@ -21,10 +22,11 @@ use std::sync::{Arc, PoisonError};
 
 use disk::{Disk, OpenMode, is_full, read_file, write_atomically};
 use locks::Mutex;
-use model::{Offset, TrashCause};
+use model::{Offset, PartitionIndex, TrashCause};
 
 use crate::damage::{Damage, DamageCause};
 use crate::dirs::log_dir::MANIFEST_FILE;
+use crate::partition_metadata::PartitionMetadata;
 use crate::summary::{Fields, SegmentSummary};
 
 const VERSION: u32 = 0;
@@ -34,13 +36,16 @@ const FILE_BYTES_MAX: u64 = 512 << 20;
 /// The contents of a manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogManifest {
+    /// The partition of the log. The manifest of another one counts as corrupt.
+    pub owner: Option<PartitionMetadata>,
     /// The number of withdrawals. A checkpointed prefix of another generation is obsolete.
     pub generation: u32,
     /// The end of the segments that the cleaner has replaced.
     pub compacted_end: Offset,
     /// The log start offset and its cause, unless it advanced routinely.
     pub start: Option<(Offset, TrashCause)>,
-    /// The end of the segments that were deleted on purpose. After a crash, the checkpoints may start below it.
+    /// The end of the segments that were deleted on purpose. Once it is set, each deletion updates it first.
+    /// After a crash, the checkpoints may start below it.
     pub deleted_end: Option<Offset>,
     /// The start of the offsets before the first segment whose deletion no remaining file shows.
     pub unexplained_start: Option<Offset>,
@@ -121,6 +126,10 @@ impl LogManifest {
     fn parse_line(&mut self, mut fields: Fields<'_>) -> Option<()> {
         match fields.word()? {
             "log" => (self.generation, self.compacted_end) = (fields.parse()?, fields.offset()?),
+            "owner" => {
+                let (topic_id, partition) = (fields.parse()?, PartitionIndex::from_wire(fields.parse()?));
+                self.owner = Some(PartitionMetadata { topic_id, partition });
+            }
             "start" => self.start = fields.offset().zip(TrashCause::from_name(fields.word()?)),
             "deleted" => self.deleted_end = fields.offset(),
             "unexplained" => self.unexplained_start = fields.offset(),
@@ -149,6 +158,9 @@ impl LogManifest {
 
     fn encode(&self) -> String {
         let mut text = format!("log {} {}\n", self.generation, self.compacted_end);
+        if let Some(PartitionMetadata { topic_id, partition }) = self.owner {
+            text.extend([format!("owner {topic_id} {}\n", partition.map_or(-1, PartitionIndex::get))]);
+        }
         text.extend(self.start.map(|(offset, cause)| format!("start {offset} {}\n", cause.name())));
         text.extend(self.deleted_end.map(|it| format!("deleted {it}\n")));
         text.extend(self.unexplained_start.map(|it| format!("unexplained {it}\n")));

@@ -166,8 +166,8 @@ pub struct Log {
     lowest_truncation: Offset,
     /// The base offset of the cleaned segment that is being swapped in, and the clearance of those that it replaces.
     swapping: Option<(Offset, Clearance)>,
-    /// The start of an offset gap that may be due to either compaction or a power loss.
-    suspect_gap_start: Option<Offset>,
+    /// The offset from which the log may lack records, or have those of another log.
+    suspect_start: Option<Offset>,
     /// The epoch to fetch with while the log ends in a message without one. See [`Log::become_follower`].
     assumed_epoch: Option<LeaderEpoch>,
     /// The epoch of the leader that this replica last began to follow.
@@ -253,10 +253,10 @@ impl Log {
         self.end_offset
     }
 
-    /// Returns the offset below which no record is missing. It is below the log end offset if recovery found
-    /// a gap that may be due to either compaction or a power loss.
+    /// Returns the end of the records that recovery did not find suspect. Later ones follow a gap that a power loss may
+    /// have left, or contradict the log's other files. They do not count in an election, and a follower fetches them again.
     pub fn verified_end_offset(&self) -> Offset {
-        self.suspect_gap_start.unwrap_or(self.end_offset)
+        self.suspect_start.unwrap_or(self.end_offset)
     }
 
     /// Returns the recovery point. All records below it survive a power loss.

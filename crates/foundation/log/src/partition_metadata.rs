@@ -16,7 +16,7 @@ pub const FILE_NAME: &str = "partition.metadata";
 const FILE_BYTES_MAX: u64 = 4 << 10;
 
 /// The contents of the file.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionMetadata {
     pub topic_id: TopicId,
     pub partition: Option<PartitionIndex>,

@@ -447,3 +447,22 @@ fn a_corrupt_log_that_cannot_be_set_aside_stays_whole_and_alone_is_offline() {
         assert_eq!(disk.file_len(segment).expect("it exists"), len);
     });
 }
+
+#[test]
+fn a_new_partition_waits_for_space_and_fails_no_other_log() {
+    run(async {
+        let cluster = Cluster::start_configured(1, 2, WITH_RESERVE).await;
+        let client = cluster.client(2).await;
+        create_on(&client, "t", &[2], &[]).await;
+        wait_for_isr(&client, "t", "2 [2]").await;
+        assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
+        cluster.disk(2).require_space_for_dirs(3 * RESERVE);
+        set_free_space(&cluster, 2, 2 * RESERVE).await;
+        create_on(&cluster.client(1).await, "u", &[2], &[]).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!(fetch(&client, leader(&client, "t").await.1, 0, 0).await, "@0 a hw=1");
+        assert!(produce(&client, "u", 1, large("x")).await.is_err());
+        cluster.disk(2).set_capacity(None);
+        assert_eq!(produce_with_retries(&client, "u").await, 0);
+    });
+}

@@ -15,7 +15,7 @@ use crate::apply::{MetadataApplier, broker_view};
 use crate::partitions::partition::{Partition, PartitionKey};
 use crate::storage::open::LoadedLog;
 
-/// The delay before a failed restore of a log is repeated. Each attempt may read or copy a segment.
+/// The delay before a failed creation or restore of a log is repeated. Each attempt may read or copy a segment.
 const REOPEN_DELAY: Duration = Duration::from_secs(10);
 
 impl MetadataApplier {
@@ -39,11 +39,11 @@ impl MetadataApplier {
         }
         self.resume_moves(&created);
         let due = self.plane.options.clock.now().after(REOPEN_DELAY);
-        let failed = created.iter().filter(|it| it.peek().faults.awaits_restore_retry);
+        let failed = created.iter().filter(|it| it.peek().faults.awaits_retry);
         self.unopened.extend(failed.map(|it| (it.key, due)));
     }
 
-    /// Opens the replicas whose trash entries could not be restored, once their retry is due. Returns them.
+    /// Opens the replicas whose logs could not be created or restored, once their retry is due. Returns them.
     pub(super) async fn reopen_replicas(&mut self) -> Vec<PartitionKey> {
         let now = self.plane.options.clock.now();
         let keys = Vec::from_iter(self.unopened.extract_if(.., |_, due| *due <= now).map(|(key, _)| key));
@@ -76,7 +76,7 @@ impl MetadataApplier {
             log.hold_gaps();
         }
         if !has_peers {
-            log.release_start();
+            log.pass_missing_start();
         }
     }
 

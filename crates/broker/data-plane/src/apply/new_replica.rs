@@ -38,10 +38,8 @@ pub(super) fn open_partition(
     new_replica: NewReplica,
     loaded: Option<LoadedLog>,
 ) -> Arc<Partition> {
-    // Recovery may lack the space for a trash entry, and a restore its entry. The other logs must stay online.
-    let is_dir_intact = new_replica.source.is_some()
-        || loaded.as_ref().is_some_and(|it| it.log.as_ref().is_err_and(LogError::is_full));
-    let lacks_entry = loaded.is_none()
+    let is_new = loaded.is_none();
+    let lacks_entry = is_new
         && new_replica.source.is_none()
         && restore::NewTopicRestore::of(view, new_replica.key).is_some_and(|it| it.needs_entry);
     let opened = new_replica.placement.offline.is_none().then(|| open_log(plane, view, &new_replica, loaded));
@@ -59,7 +57,10 @@ pub(super) fn open_partition(
     };
     let high_watermark = opened.as_ref().map_or(Offset::ZERO, |(_, it)| *it);
     let log = opened.map(|(log, _)| log);
-    let awaits_retry = source.is_some() && matches!(log, Err(LogError::Io { .. }));
+    // The disk may lack the space for a directory or a trash entry, and a restore its entry. The other logs must stay online.
+    let is_full = log.as_ref().is_err_and(LogError::is_full);
+    let is_dir_intact = source.is_some() || is_full;
+    let awaits_retry = (is_new && is_full) || (source.is_some() && matches!(log, Err(LogError::Io { .. })));
     let is_incomplete =
         source.zip(log.as_ref().ok()).is_some_and(|(it, log)| it.is_incomplete_copy(plane, log));
     let unopened = match &log {
@@ -88,7 +89,7 @@ pub(super) fn open_partition(
     (state.faults.is_superseded, state.faults.unopened) = (is_superseded, unopened);
     state.faults.lacks_restored_records = lacks_entry || is_incomplete;
     state.faults.is_trash_copy = restore::copied_end(view, key).is_some();
-    state.faults.awaits_restore_retry = awaits_retry;
+    state.faults.awaits_retry = awaits_retry;
     Partition::new(key, name, state)
 }
 

@@ -67,7 +67,7 @@ impl RestoreSource {
         let current = (view.image.last_successor(origin.topic_id), index);
         let is_hosted =
             view.image.partition(current.0, index).is_some_and(|it| it.replicas.contains(&view.node));
-        let is_opening = plane.partition(current).is_none_or(|it| it.peek().faults.awaits_restore_retry);
+        let is_opening = plane.partition(current).is_none_or(|it| it.peek().faults.awaits_retry);
         let live = live_dir(plane, (entry.topic_id.unwrap_or_default(), index), &mut entry, &own);
         Some(Self {
             dir,

@@ -110,6 +110,9 @@ pub(super) async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &A
     let gap = partition.peek().log.as_ref().map(|log| log.recorded_start_offset()..log.start_offset());
     let Some(gap) = gap.filter(|it| !it.is_empty()) else { return };
     let Some(peers) = peers(plane, partition) else { return };
+    if peers.is_empty() {
+        return partition.peek().log.iter_mut().for_each(Log::pass_missing_start);
+    }
     let mut queries = Vec::new();
     for peer in &peers {
         queries.push(Box::pin(read_start(&gap, |offsets| peer.read(offsets))));
@@ -242,7 +245,12 @@ impl GapPeer<'_> {
             }
             next = self.advance(&mut keys, read, next).await?;
         }
-        Box::pin(self.apply_local(&mut keys, gap.end)).await?;
+        let local = self.partition.peek().log.as_ref().map(|it| it.start_offset()..it.end_offset())?;
+        Box::pin(self.apply_local(&mut keys, gap.end..local.end)).await?;
+        if keys.has_unneeded_tombstones() {
+            Box::pin(self.apply_local(&mut keys, local.start..gap.start)).await?;
+            keys.remove_unneeded_tombstones();
+        }
         if keys.any_offset().is_none() {
             return Some(finding);
         }
@@ -284,9 +292,9 @@ impl GapPeer<'_> {
         Some(next)
     }
 
-    /// Removes the keys that this log has from `next` on.
-    async fn apply_local(&self, keys: &mut LiveKeys, mut next: Offset) -> Option<()> {
-        let end = self.partition.peek().log.as_ref()?.end_offset();
+    /// Applies the batches of this log in `offsets`.
+    async fn apply_local(&self, keys: &mut LiveKeys, offsets: Range<Offset>) -> Option<()> {
+        let Range { start: mut next, end } = offsets;
         while next < end && keys.any_offset().is_some() {
             let partition = self.partition.clone();
             let read = move || {

@@ -2,12 +2,14 @@
 //!
 //! Logs are examined one at a time, and those with a waiting reader at once.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use model::Offset;
+use metadata::Image;
+use model::{NodeId, Offset};
 use tokio::time::sleep;
 
 use crate::integrity::gaps;
@@ -26,7 +28,35 @@ pub(super) async fn run(plane: &Arc<PlaneState>) {
     while !plane.has_applied_metadata() {
         sleep(BACKOFF_MIN).await;
     }
-    tokio::join!(resolve_all(plane), resolve_for_readers(plane));
+    tokio::join!(resolve_all(plane), resolve_for_readers(plane), block_for_returning_peers(plane));
+}
+
+/// Makes consumers wait at a gap again when a replica that can decide it becomes available.
+async fn block_for_returning_peers(plane: &PlaneState) {
+    let mut published = plane.options.published.clone();
+    let mut before = unfenced_brokers(&published.get().image);
+    while published.changed().await.is_some() {
+        let metadata = published.get();
+        let unfenced = unfenced_brokers(&metadata.image);
+        for node in unfenced.difference(&before) {
+            let mut keys: Vec<PartitionKey> = plane.integrity.gaps.borrow().keys().copied().collect();
+            keys.retain(|key| {
+                metadata.image.partition(key.0, key.1).is_some_and(|it| it.replicas.contains(node))
+            });
+            for partition in keys.into_iter().filter_map(|key| plane.partition(key)) {
+                if plane.integrity.restart_read_wait(partition.key)
+                    && let Some(log) = &mut partition.peek().log
+                {
+                    log.block_gaps();
+                }
+            }
+        }
+        before = unfenced;
+    }
+}
+
+fn unfenced_brokers(image: &Image) -> BTreeSet<NodeId> {
+    image.brokers().filter(|it| !it.fenced).map(|it| it.id).collect()
 }
 
 async fn resolve_all(plane: &Arc<PlaneState>) {

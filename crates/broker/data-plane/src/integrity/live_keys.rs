@@ -1,16 +1,16 @@
 //! Finds the records that a peer has in a gap of this log, and that compaction cannot have removed.
 //!
-//! Such a record has a key and a value, is committed, and no later record has its key. Every doubt, such as a hash
-//! collision, counts for compaction.
+//! Such a record has a key, is committed, and no later record has its key. A tombstone counts only if this log has an
+//! earlier value of its key, as after older segments were copied over it. Every other doubt counts for compaction.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::Range;
 
 use model::Offset;
 use records::batch::{BatchRef, Batches, EndMarker};
 
-/// Further keys in a gap are ignored.
+/// Further values, and further tombstones, in a gap are ignored.
 const KEYS_MAX: usize = 100_000;
 /// The limit on a batch's decompressed size, the same as for produce requests.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
@@ -21,6 +21,8 @@ pub(super) struct LiveKeys {
     gap: Range<Offset>,
     /// The offset and the producer ID of each record, by the hash of its key.
     records: BTreeMap<u64, (Offset, i64)>,
+    /// The keys of those that are tombstones, until an earlier value is found in this log.
+    unneeded: BTreeSet<u64>,
     /// The first offset of each producer whose marker is still to come.
     open: BTreeMap<i64, Offset>,
 }
@@ -35,7 +37,7 @@ impl LiveKeys {
         self.records.values().next().map(|(offset, _)| *offset)
     }
 
-    /// Applies the next batches of the peer, or later ones of this log, whose cleaner may have removed markers.
+    /// Applies the next batches of the peer, or those of this log, whose cleaner may have removed markers.
     pub fn apply(&mut self, bytes: &[u8], is_peer: bool) {
         for batch in Batches::new(bytes).map_while(Result::ok) {
             if batch.header.is_control() {
@@ -45,9 +47,21 @@ impl LiveKeys {
                         EndMarker::read(&batch).is_some_and(|it| it.commit),
                     );
                 }
-            } else if batch.header.count != 0 && self.apply_records(&batch).is_none() {
+            } else if batch.header.count != 0 && self.apply_records(&batch, is_peer).is_none() {
                 self.records.clear();
             }
+        }
+    }
+
+    /// Whether the batches of this log before the gap must be applied.
+    pub fn has_unneeded_tombstones(&self) -> bool {
+        !self.unneeded.is_empty()
+    }
+
+    /// Removes the tombstones that delete nothing in this log.
+    pub fn remove_unneeded_tombstones(&mut self) {
+        for hash in std::mem::take(&mut self.unneeded) {
+            self.records.remove(&hash);
         }
     }
 
@@ -64,16 +78,28 @@ impl LiveKeys {
         }
     }
 
-    fn apply_records(&mut self, batch: &BatchRef<'_>) -> Option<()> {
+    fn apply_records(&mut self, batch: &BatchRef<'_>, is_peer: bool) -> Option<()> {
         let (producer, records) = (batch.header.producer_id, batch.records(DECOMPRESSED_BYTES_MAX).ok()?);
         for record in records.iter() {
             let record = record.ok()?;
             let Some(key) = record.key else { continue };
             let mut hasher = DefaultHasher::new();
             hasher.write(key);
-            self.records.remove(&hasher.finish());
-            if self.gap.contains(&record.offset) && record.value.is_some() && self.records.len() < KEYS_MAX {
-                self.records.insert(hasher.finish(), (record.offset, producer));
+            let hash = hasher.finish();
+            if record.offset < self.gap.start {
+                if !is_peer && record.value.is_some() {
+                    self.unneeded.remove(&hash);
+                }
+                continue;
+            }
+            self.records.remove(&hash);
+            self.unneeded.remove(&hash);
+            // Tombstones must not displace the values.
+            let (tombstones, is_tombstone) = (self.unneeded.len(), record.value.is_none());
+            let count = if is_tombstone { tombstones } else { self.records.len().saturating_sub(tombstones) };
+            if record.offset < self.gap.end && count < KEYS_MAX {
+                self.records.insert(hash, (record.offset, producer));
+                self.unneeded.extend(is_tombstone.then_some(hash));
                 if batch.header.is_transactional() {
                     self.open.entry(producer).or_insert(record.offset);
                 }
@@ -117,6 +143,7 @@ mod tests {
             keys.apply(&marker.to_batch(id, epoch, Timestamp::new(0), (Offset::new(1), leader_epoch)), true);
             keys.apply(&record(2, later_key, None), true);
             keys.abort_open();
+            keys.remove_unneeded_tombstones();
             assert_eq!(keys.any_offset().is_some(), is_live, "{value:?} {commit} {later_key}");
         }
     }

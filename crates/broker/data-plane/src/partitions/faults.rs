@@ -48,8 +48,8 @@ pub struct FaultState {
     pub lacks_restored_records: bool,
     /// Whether the partition is a copy of trash entries, which has only one source.
     pub is_trash_copy: bool,
-    /// Whether its trash entry cannot be restored yet, as for lack of disk space.
-    pub awaits_restore_retry: bool,
+    /// Whether its log cannot be created or restored yet, as for lack of disk space.
+    pub awaits_retry: bool,
     /// Some offsets from which records were fetched, each with the time of its first fetch or its last repetition.
     fetches: [Option<(Offset, Millis)>; FETCHES_MAX],
 }

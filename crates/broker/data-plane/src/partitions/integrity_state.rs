@@ -104,6 +104,11 @@ impl IntegrityState {
         waited
     }
 
+    /// Forgets the time for which the readers of a log have waited at a gap. Returns false if there were none.
+    pub fn restart_read_wait(&self, key: PartitionKey) -> bool {
+        self.gaps.send_if_modified(|gaps| gaps.get_mut(&key).is_some_and(|it| it.first_read.take().is_some()))
+    }
+
     /// Locks the damage of the replicas that heartbeats report.
     pub fn reported(&self) -> MutexGuard<'_, BTreeMap<PartitionKey, Vec<Damage>>> {
         self.reported.lock().unwrap_or_else(PoisonError::into_inner)

@@ -309,8 +309,7 @@ impl PartitionState {
             RoleTransition::BecomeFollower { epoch, .. } => {
                 let committed = self.replica.high_watermark();
                 let truncate_to = (!assignment.isr.contains(&self.node_id)).then_some(committed);
-                let truncated =
-                    log.truncate_suspect_gap().and_then(|()| log.become_follower(epoch, truncate_to));
+                let truncated = log.truncate_suspect().and_then(|()| log.become_follower(epoch, truncate_to));
                 if let Some(follower) = self.replica.follower_mut() {
                     follower.update_high_watermark(committed, log.end_offset());
                 }

@@ -161,7 +161,7 @@ fn respond(
 }
 
 /// Returns the end of the log in any role. A replica that does not lead returns the epoch of its last record, and
-/// ends at a suspect gap, where it would truncate as a follower.
+/// ends before its suspect records, where it would truncate as a follower.
 fn replica_log_end(
     partition: &Partition,
     data: &ListOffsetsPartition,

@@ -436,8 +436,8 @@ fn open(load_options: &LoadOptions, job: &LoadJob) -> LoadedLog {
             let (from, end) = (log.verified_end_offset(), log.end_offset());
             tracing::warn!(
                 partition = %job.partition, %from, %end,
-                "a log has a gap from compaction or a power failure; as a follower it will refetch from \
-                 there"
+                "a log has a gap from compaction or a power failure, or records that may be of another log; as a \
+                 follower it will refetch from there"
             );
         }
         if let Some(report) = report {

@@ -4,7 +4,9 @@
 //! - An epoch is written without a sync, so that a failover stays fast. Epochs are compared only after a kill.
 //! - The start of a series of gaps is synced, so gaps are compared after a power loss too.
 //! - A file that cannot be written is removed, and a log without one is not compared.
-//! - If the next batch confirms a contradiction, the file is outdated, as after a restore from a backup.
+//!
+//! No flipped bit explains another first batch, or a contradiction that the next batch confirms. Then either the file is
+//! outdated, as after a restore from a backup, or the segment belongs to another log. So the batches are only suspect.
 
 use std::io;
 
@@ -34,12 +36,18 @@ impl Log {
         let _ = self.write_intents(&text, false);
     }
 
-    /// Records the batch with the latest epoch as damage, if nothing but its header has that epoch. Returns whether it did.
+    /// Records the batch with the latest epoch as damage, if nothing but its header has that epoch. If it is suspect, all
+    /// suspect records go to the trash instead. Returns whether the epoch was rejected.
+    ///
     /// Call it before the first append, for an epoch that the controller never issued.
     pub fn reject_latest_epoch(&mut self) -> Result<bool, LogError> {
         let Some((epoch, start)) = self.epochs.iter().last() else { return Ok(false) };
         if Some(epoch) <= self.intents.stored_epoch || start < self.manifest.contents.end() {
             return Ok(false);
+        }
+        if start >= self.verified_end_offset() {
+            self.mark_overlooked();
+            return self.truncate_suspect().map(|()| true);
         }
         let index = self.segment_index(start);
         let (Some(batch), _) = self.find_batch(index, start)? else { return Ok(false) };
@@ -68,7 +76,7 @@ impl Log {
         self.store_damage().map(|()| true)
     }
 
-    /// Announces the batches of the next append. Does no IO unless they begin an epoch or a series of gaps.
+    /// Announces the batches of the next append. Does no IO unless they begin a segment, an epoch or a series of gaps.
     pub(super) fn announce(&mut self, headers: &[BatchHeader]) -> Result<(), LogError> {
         // A truncation can leave the log end offset in a gap.
         let mut end = self.active_segment().summary.map_or(self.end_offset, |it| it.end);
@@ -83,11 +91,15 @@ impl Log {
             end = header.next_offset();
         }
         let begins_gaps = gaps_end.is_some() && !self.intents.are_gaps_durable;
-        if has_new_epoch || begins_gaps {
+        let first_of_segment = headers.first().filter(|_| self.active_segment().size == 0);
+        if has_new_epoch || begins_gaps || first_of_segment.is_some() {
             let mut intents =
                 self.intents.announced.clone().unwrap_or_else(|| AppendIntents::new(self.end_offset));
             for header in headers {
                 intents.assign(header.leader_epoch, header.base_offset);
+            }
+            if let Some(first) = first_of_segment {
+                intents.begin_segment(self.active_segment().base_offset, first);
             }
             intents.allows_gaps |= begins_gaps;
             let write = |log: &mut Self| log.write_intents(&intents.encode(), begins_gaps);
@@ -150,7 +162,10 @@ impl Log {
         }
         // The offsets of any other segment are limited by the next one.
         let forbids_gaps = !intents.allows_gaps && index + 1 == self.segments.len();
-        let (is_outdated, reason) = if forbids_gaps && base > end.max(intents.gaps_end) {
+        let is_other_segment = batch.position == 0 && intents.is_other_segment(segment.base_offset, header);
+        let (may_be_outdated, reason) = if is_other_segment {
+            (true, format!("the segment at offset {end} starts with another batch than was appended"))
+        } else if forbids_gaps && base > end.max(intents.gaps_end) {
             let is_confirmed =
                 self.header_after(index, batch)?.is_some_and(|it| it.base_offset >= header.next_offset());
             (is_confirmed, format!("a batch starts at offset {base}, but was appended at offset {end}"))
@@ -165,7 +180,10 @@ impl Log {
         } else {
             return Ok(None);
         };
-        if is_outdated {
+        if may_be_outdated {
+            if check.has_all_epochs {
+                self.suspect_from(end, &reason);
+            }
             return self.discard_intents().map(|()| None);
         }
         self.intents.check =

@@ -29,6 +29,14 @@ impl Log {
         self.manifest.contents.unexplained_start = start;
     }
 
+    /// Makes the records from `start` on [suspect](Self::verified_end_offset). The file that contradicts them may be the wrong
+    /// one, so a truncation moves them to the trash.
+    pub(super) fn suspect_from(&mut self, start: Offset, reason: &str) {
+        self.suspect_start = Some(self.suspect_start.map_or(start, |it| it.min(start)));
+        self.mark_overlooked();
+        self.repairs.push(format!("{}: {reason}", self.dir.display()));
+    }
+
     /// Returns the offsets of each segment with a hold, and its gap if that is undecided.
     pub fn held_segments(&self) -> impl Iterator<Item = (Range<Offset>, Option<Gap>)> {
         self.segment_range(&(self.start_offset..self.end_offset)).filter_map(move |index| {
@@ -62,6 +70,23 @@ impl Log {
     pub fn release_start(&mut self) {
         self.manifest.is_start_undecided = false;
         self.set_unexplained_start(self.start_offset);
+    }
+
+    /// Lets the consumers of a sole replica start after its missing oldest segments. They stay reported, unless Kafka or
+    /// an earlier release may have deleted them.
+    pub fn pass_missing_start(&mut self) {
+        self.manifest.is_start_undecided = false;
+        let known = &self.manifest.contents;
+        if known.generation == 0 && known.segments.is_empty() && known.deleted_end.is_none() {
+            self.release_start();
+        }
+    }
+
+    /// Stops consumers at all undecided gaps again.
+    pub fn block_gaps(&mut self) {
+        for hold in self.segments.iter_mut().filter_map(|it| it.gap_hold.as_mut()) {
+            hold.is_passable = false;
+        }
     }
 
     /// Lets consumers cross the gaps that end at or below `compacted_end`, or follow signs of compaction.

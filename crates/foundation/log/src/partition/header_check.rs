@@ -14,6 +14,14 @@ use crate::summary::SegmentSummary;
 /// The size up to which a read among gaps computes the digest of its whole segment: that of a default fetch.
 const DIGESTED_BYTES_MAX: u32 = 1 << 20;
 
+/// The comparison of a segment file with its summary. The first batch shows whether it is the file of another log.
+#[derive(Clone, Copy)]
+pub(super) struct FileCheck {
+    expected: SegmentSummary,
+    /// Only the digest shows whether a base offset has moved within a gap.
+    needs_digest: bool,
+}
+
 impl Log {
     /// Like [`Log::read`], but fails with [`LogError::Corrupt`] if a header is unexpected. The caller must then have that
     /// segment verified. It crosses no unexplained gap, which would pass for compaction in a copy.
@@ -28,7 +36,7 @@ impl Log {
         else {
             return Ok(None);
         };
-        if self.summary_to_check(index, &slice).is_some_and(|it| !matches_summary(&slice, &it)) {
+        if self.file_check(index, &slice).is_some_and(|it| !it.passes(&slice)) {
             self.report_mismatch(index, from)?;
         }
         let (start, mut next) = (slice.position as u32, from);
@@ -65,11 +73,16 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the summary of segment `index`, if `slice` may have come from the disk.
-    pub(super) fn summary_to_check(&self, index: usize, slice: &FileSlice) -> Option<SegmentSummary> {
+    /// Returns the check of the file of segment `index` that is cheap enough for a read of `slice`.
+    pub(super) fn file_check(&self, index: usize, slice: &FileSlice) -> Option<FileCheck> {
         let segment = &self.segments[index];
-        self.expected_summary(index)
-            .filter(|it| it.size > 0 && segment.damage.is_empty() && segment.is_loaded(slice.position as u32))
+        let expected = self.expected_summary(index).filter(|it| it.size > 0 && segment.damage.is_empty())?;
+        let has_gaps = expected.gaps_end > Offset::ZERO;
+        let is_from_disk = segment.is_loaded(slice.position as u32);
+        Some(FileCheck {
+            expected,
+            needs_digest: has_gaps && is_from_disk && expected.size <= DIGESTED_BYTES_MAX,
+        })
     }
 
     fn has_unexpected_offset(&self, header: &BatchHeader, next: Offset) -> bool {
@@ -96,16 +109,18 @@ impl Log {
     }
 }
 
-/// Compares the file of `slice` with its summary, as far as that is cheap. The first batch shows whether it is the file of
-/// another log. Only the digest shows whether a base offset has moved within a gap.
-pub(super) fn matches_summary(slice: &FileSlice, expected: &SegmentSummary) -> bool {
-    let mut cursor = BatchCursor::new(slice.file.clone(), 0, expected.size);
-    if expected.gaps_end == Offset::ZERO || expected.size > DIGESTED_BYTES_MAX {
-        return cursor.peek_header().is_ok_and(|it| it.crc == expected.first_crc);
+impl FileCheck {
+    /// Whether the file of `slice` matches the summary.
+    pub fn passes(&self, slice: &FileSlice) -> bool {
+        let Self { expected, needs_digest } = self;
+        let mut cursor = BatchCursor::new(slice.file.clone(), 0, expected.size);
+        if !needs_digest {
+            return cursor.peek_header().is_ok_and(|it| it.crc == expected.first_crc);
+        }
+        let mut actual = SegmentSummary::new(expected.base);
+        while let Ok(Some(batch)) = cursor.next() {
+            actual.push(&batch.header);
+        }
+        actual.digest == expected.digest
     }
-    let mut actual = SegmentSummary::new(expected.base);
-    while let Ok(Some(batch)) = cursor.next() {
-        actual.push(&batch.header);
-    }
-    actual.digest == expected.digest
 }

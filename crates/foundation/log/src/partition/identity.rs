@@ -3,8 +3,9 @@
 use disk::{DirEntry, is_temporary};
 use model::{PartitionIndex, TopicId};
 
-use crate::dirs::log_dir::DirName;
+use crate::dirs::log_dir::{DirName, MANIFEST_FILE};
 use crate::error::LogError;
+use crate::manifest::LogManifest;
 use crate::partition::Log;
 use crate::partition::listing::ignore_temporary;
 use crate::partition_metadata::{FILE_NAME, PartitionMetadata};
@@ -43,8 +44,10 @@ impl Log {
     /// Durably writes `partition.metadata`. Unsynced records can survive a power loss, and without the topic
     /// id they could not be distinguished from those of a deleted topic with the same name.
     pub(super) fn persist_topic_id(&mut self) -> Result<(), LogError> {
-        let Some(topic_id) = self.topic_id.filter(|_| self.topic_id_unwritten) else { return Ok(()) };
-        let metadata = PartitionMetadata { topic_id, partition: self.partition_index() };
+        if !self.topic_id_unwritten {
+            return Ok(());
+        }
+        let Some(metadata) = self.identity() else { return Ok(()) };
         if let Err(source) = metadata.write(self.disk.as_ref(), &self.dir) {
             // On a full disk, the write is retried next time.
             self.poisoned |= !is_temporary(&source) && !self.lacks_dir(&source);
@@ -52,6 +55,31 @@ impl Log {
         }
         self.topic_id_unwritten = false;
         Ok(())
+    }
+
+    /// Durably gives the log another topic ID. The manifest names no owner until its next write, so that it stays valid
+    /// after a crash.
+    pub(super) fn change_topic_id(&mut self, topic_id: TopicId) -> Result<(), LogError> {
+        let path = self.dir.join(MANIFEST_FILE);
+        if self.disk.exists(&path).map_err(LogError::io("stat", &path))? {
+            self.write_manifest(
+                LogManifest { owner: None, ..self.manifest_below(self.recovery_point) },
+                false,
+            )?;
+            self.manifest.is_dirty = true;
+        }
+        self.assign_topic_id(topic_id);
+        self.persist_topic_id()
+    }
+
+    pub(super) fn identity(&self) -> Option<PartitionMetadata> {
+        Some(PartitionMetadata { topic_id: self.topic_id?, partition: self.partition_index() })
+    }
+
+    /// Whether `owner` is known to differ from the partition of this log.
+    pub(super) fn is_other_partition(&self, owner: PartitionMetadata) -> bool {
+        self.topic_id.is_some_and(|it| it != owner.topic_id)
+            || self.partition_index().zip(owner.partition).is_some_and(|(own, other)| own != other)
     }
 
     /// Returns the partition of a replica's current or future log.

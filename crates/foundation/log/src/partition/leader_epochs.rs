@@ -115,10 +115,10 @@ impl Log {
         self.epochs.epoch_for_offset(offset)
     }
 
-    /// Starts a leader epoch at the log end offset. A suspect gap is accepted, because a leader has no
-    /// replica to fetch it from.
+    /// Starts a leader epoch at the log end offset. Suspect records are accepted, because a leader has no
+    /// replica to fetch them from.
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) {
-        (self.suspect_gap_start, self.assumed_epoch) = (None, None);
+        (self.suspect_start, self.assumed_epoch) = (None, None);
         self.epochs.assign(epoch, self.end_offset);
     }
 

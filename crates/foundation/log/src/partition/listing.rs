@@ -71,7 +71,7 @@ impl Log {
     /// Returns the manifest for a log that is synced below `end`.
     pub(super) fn manifest_below(&self, end: Offset) -> LogManifest {
         let end = if model::is_planted!(UnsyncedSegmentListed) { self.end_offset } else { end };
-        let mut manifest = self.manifest.contents.clone();
+        let mut manifest = LogManifest { owner: self.identity(), ..self.manifest.contents.clone() };
         let swapped =
             self.swapping.as_ref().map(|(base, _)| *base..manifest.compacted_end).unwrap_or_default();
         let summaries = self.segments.iter().filter_map(|it| it.summary);

@@ -16,6 +16,7 @@
 //! Removed records go to the [trash](crate::trash). A torn write goes there only during a migration.
 
 mod compare;
+mod start;
 
 use std::io;
 use std::ops::Range;
@@ -27,7 +28,7 @@ use model::{LeaderEpoch, Offset, TopicId, is_planted};
 use records::batch::{BatchError, BatchRef};
 use removal::Proposal;
 
-use crate::epochs::{EpochCheckpointError, LeaderEpochCache};
+use crate::epochs::LeaderEpochCache;
 use crate::partition::read::FileSlice;
 use crate::partition::{Log, LogConfig, LogError, temp_files};
 use crate::prefixes::SyncedPrefix;
@@ -59,6 +60,15 @@ pub struct RecoveryParams {
     pub high_watermark: Offset,
     /// From the [checkpoint](crate::prefixes) of the active segments.
     pub synced_prefix: Option<SyncedPrefix>,
+}
+
+impl RecoveryParams {
+    /// Returns the log end offset at a clean shutdown, unless the checkpoints disagree.
+    fn closed_end(&self) -> Option<Offset> {
+        let end = self.recovery_point;
+        (self.clean_shutdown && end > Offset::ZERO && self.high_watermark.max(self.first_dirty) <= end)
+            .then_some(end)
+    }
 }
 
 /// Describes a truncation during recovery, or the loss of an unknown number of records at the end of a log.
@@ -175,51 +185,13 @@ impl Log {
         if !is_planted!(ProducersForgotten) {
             log.scan_around_damage(|log| log.reload_producers(rescanned))?;
         }
+        log.compare_end(&params);
         log.finish_comparison(params.first_dirty)?;
-        if log.manifest.contents.unexplained_start.is_some() {
-            log.store_manifest()?;
-        }
+        log.store_start()?;
         // Close the files, because a node may have more logs than file descriptors. They are reopened on use.
         log.release();
         log.check_segments();
         Ok((log, report))
-    }
-
-    /// Finds the log start offset, and verifies the epochs, whose checkpoint begins at `stored_start`.
-    fn recover_start(
-        &mut self,
-        params: &RecoveryParams,
-        stored_start: Option<Offset>,
-        epochs_error: Option<EpochCheckpointError>,
-        rescanned: Offset,
-    ) -> Result<(), LogError> {
-        self.start_offset = params.start_offset.clamp(self.segments[0].base_offset, self.end_offset);
-        let mut first_epoch_start = stored_start;
-        if matches!(epochs_error, Some(EpochCheckpointError::Missing))
-            && params.recovery_point == Offset::ZERO
-        {
-            // The log was never synced, and a deletion would have written the file. Recovery has read its epochs.
-            if params.was_killed {
-                self.restore_announced_start();
-            }
-            first_epoch_start = self.epochs.starts().next();
-        }
-        let lacks_epochs = epochs_error.is_some();
-        self.verify_epochs(epochs_error, rescanned)?;
-        let is_trusted = (params.clean_shutdown || params.verifies_start) && !self.epochs_verified;
-        self.verify_start_offset(first_epoch_start.filter(|_| is_trusted), params.start_offset);
-        let deleted_end = self.manifest.contents.deleted_end.unwrap_or_default();
-        self.confirm_start_offset(deleted_end.min(self.start_offset));
-        let explained_end = deleted_end.max(params.start_offset).max(stored_start.unwrap_or_default());
-        // Kafka leaves no epoch checkpoint in a log of format 0 or 1.
-        if (lacks_epochs || self.epochs_verified)
-            && explained_end < self.segments[0].base_offset
-            && !self.lacks_oldest_segments()
-            && (params.synced_prefix.is_some() || !self.has_legacy_at(self.start_offset)?)
-        {
-            self.set_unexplained_start(explained_end);
-        }
-        Ok(())
     }
 
     pub(super) fn empty(
@@ -250,7 +222,7 @@ impl Log {
             pending_truncation: None,
             lowest_truncation: Offset::new(i64::MAX),
             swapping: None,
-            suspect_gap_start: None,
+            suspect_start: None,
             assumed_epoch: None,
             followed_epoch: LeaderEpoch::new(0),
             trash: LogTrash::default(),
@@ -338,7 +310,7 @@ impl Log {
             return None;
         }
         if self.segments[index - 1].has_gaps {
-            self.suspect_gap_start.get_or_insert(self.end_offset.max(params.start_offset));
+            self.suspect_start.get_or_insert(self.end_offset.max(params.start_offset));
             return None;
         }
         Some(format!("the next segment starts at offset {base}, but this one ends at {}", self.end_offset))

@@ -11,9 +11,8 @@ use records::batch::{BatchHeader, Batches, HEADER_BYTES};
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
 use crate::partition::Log;
-use crate::partition::header_check::matches_summary;
+use crate::partition::header_check::FileCheck;
 use crate::partition::read::FileSlice;
-use crate::summary::SegmentSummary;
 
 /// The distance from a transactional batch within which its marker is expected, apart from the next segment.
 const TRANSACTION_BYTES: u64 = 256 << 20;
@@ -30,7 +29,7 @@ pub struct ReadCheck {
     /// The offset after those batches.
     following_end: Offset,
     epochs: LeaderEpochCache,
-    summary: Option<SegmentSummary>,
+    file: Option<FileCheck>,
     /// The unverified segments that may have the markers of the batches.
     unverified: Option<Range<Offset>>,
 }
@@ -70,7 +69,7 @@ impl Log {
         let slice_end = slice.position as u32 + slice.len as u32;
         let damage = segment.damage.iter().find(|it| it.span.start >= slice_end);
         ReadCheck {
-            summary: self.summary_to_check(index, &slice),
+            file: self.file_check(index, &slice),
             slice,
             contiguous: self.expected_summary(index).map(|it| it.gaps_end..it.end).unwrap_or_default(),
             following_bytes: damage.map_or(segment.size, |it| it.span.start).saturating_sub(slice_end)
@@ -115,9 +114,7 @@ impl ReadCheck {
             Some(offsets) if headers().any(|it| it.is_transactional()) => {
                 Some(ReadFinding::Unverified(offsets.clone()))
             }
-            _ if self.summary.is_some_and(|it| !matches_summary(&self.slice, &it)) => {
-                Some(ReadFinding::HeaderMismatch)
-            }
+            _ if self.file.is_some_and(|it| !it.passes(&self.slice)) => Some(ReadFinding::HeaderMismatch),
             _ => (!self.are_expected(headers(), following)).then_some(ReadFinding::HeaderMismatch),
         }
     }

@@ -40,6 +40,7 @@ impl Log {
         self.segments.splice(..0, segments);
         self.start_offset = start.max(self.segments[0].base_offset);
         self.manifest.is_dirty |= self.manifest.contents.deleted_end.take().is_some();
+        self.manifest.is_dirty |= self.manifest.contents.start.take().is_some();
         // A cleaner pass in progress does not know the restored records, and the next one must read them.
         self.truncations += 1;
         self.lowest_truncation = self.lowest_truncation.min(self.start_offset);
@@ -128,8 +129,7 @@ impl Log {
         topic_id: TopicId,
         trash: LogTrash,
     ) -> Result<(), LogError> {
-        self.assign_topic_id(topic_id);
-        self.persist_topic_id()?;
+        self.change_topic_id(topic_id)?;
         self.disk.rename(&self.dir, path).map_err(LogError::io("rename", &self.dir))?;
         (self.dir, self.trash) = (path.to_owned(), trash);
         self.repairs.clear();

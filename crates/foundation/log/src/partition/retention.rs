@@ -35,6 +35,7 @@ impl Log {
         self.start_offset = start;
         self.set_unexplained_start(start);
         self.manifest.contents.start = disposal.reason().map(|it| (start, it.cause));
+        self.manifest.is_dirty |= self.manifest.contents.start.is_some();
         self.record_outcomes();
         self.epochs.truncate_from_start(start);
         let lacks_marker = self.has_deleted_unknown_marker();
@@ -142,7 +143,9 @@ impl Log {
         );
         let clearance = self.clear_first(count)?;
         let removed = self.segments[0].base_offset..self.segments[count].base_offset;
-        if count > 0 && removed.start < self.manifest.listed_end {
+        if count > 0
+            && (removed.start < self.manifest.listed_end || self.manifest.contents.deleted_end.is_some())
+        {
             self.withdraw(|manifest| {
                 manifest.remove(&removed);
                 manifest.deleted_end = Some(removed.end);

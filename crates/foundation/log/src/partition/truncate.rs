@@ -226,10 +226,10 @@ impl Log {
         self.scan_around_damage(|log| log.reload_producers(log.end_offset))
     }
 
-    /// Truncates to [`Log::verified_end_offset`], so that a follower fetches the possibly missing records
+    /// Truncates to [`Log::verified_end_offset`], so that a follower fetches the suspect records
     /// again. A log with [older files](Log::has_older_files) is copied again as a whole.
-    pub fn truncate_suspect_gap(&mut self) -> Result<(), LogError> {
-        let Some(from) = self.suspect_gap_start.take() else { return Ok(()) };
+    pub fn truncate_suspect(&mut self) -> Result<(), LogError> {
+        let Some(from) = self.suspect_start.take() else { return Ok(()) };
         let truncated = if self.has_older_files() {
             let reason = Reason::new(TrashCause::Replaced, "older files were copied over the compacted log");
             self.truncate_fully(Offset::ZERO, &Disposal::Trash(reason))
@@ -237,7 +237,7 @@ impl Log {
             let is_overlooked = self.was_overlooked || self.trash.is_migrating();
             self.truncate(from, &self.decide_truncation(from, Offset::ZERO, is_overlooked))
         };
-        truncated.inspect_err(|_| self.suspect_gap_start = (from < self.end_offset).then_some(from))
+        truncated.inspect_err(|_| self.suspect_start = (from < self.end_offset).then_some(from))
     }
 
     /// Removes epochs that start at the log end offset. A leader that was deposed before its first append
@@ -267,10 +267,16 @@ impl Log {
             clearance = self.clear_end(0..self.segments.len(), None, self.start_offset, disposal)?;
         }
         let clear = |it: &mut LogManifest| {
-            *it =
-                LogManifest { generation: it.generation, deleted_end: Some(start), ..LogManifest::default() };
+            *it = LogManifest {
+                owner: it.owner,
+                generation: it.generation,
+                deleted_end: Some(start),
+                ..LogManifest::default()
+            };
         };
-        if self.manifest.listed_end.max(self.manifest.contents.compacted_end) > Offset::ZERO {
+        if self.manifest.listed_end.max(self.manifest.contents.compacted_end) > Offset::ZERO
+            || self.manifest.contents.deleted_end.is_some()
+        {
             self.withdraw(clear)?;
         }
         (self.assumed_epoch, self.manifest.was_rolled_back) = (None, false);

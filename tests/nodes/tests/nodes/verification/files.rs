@@ -1,5 +1,7 @@
 //! Misplaced, unreadable and lost files neither mislead nor stop the clients.
 
+use ::records::batch::patch::set_offset_and_epoch;
+use model::LeaderEpoch;
 use private_rpc::operations::AcceptLoss;
 
 use super::*;
@@ -170,4 +172,49 @@ fn a_log_with_only_its_active_segment_gets_the_records_of_earlier_epochs_back() 
             }
         });
     }
+}
+
+#[test]
+fn the_longer_segment_of_another_log_wins_no_election_after_all_brokers_were_killed() {
+    for epoch in [0, 1, 50] {
+        run(async move {
+            let mut cluster = Cluster::start_configured(1, 4, "min.insync.replicas=2\n").await;
+            let client = cluster.client(2).await;
+            create_on(&client, "t", &[2, 3, 4], &[("retention.ms", "-1")]).await;
+            wait_for_isr(&client, "t", "2 [2, 3, 4]").await;
+            assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
+            let (_, id) = leader(&client, "t").await;
+            (2..=4).for_each(|node| cluster.kill_for_restart(node));
+            sleep(Duration::from_secs(30)).await;
+            let foreign = [0, 1].map(|offset| {
+                let mut bytes = batch(&["x"], None).to_vec();
+                set_offset_and_epoch(&mut bytes, Offset::new(offset), LeaderEpoch::new(epoch));
+                bytes
+            });
+            let path = Path::new(LOG).join("00000000000000000000.log");
+            disk::write_atomically(cluster.disk(2), &path, &foreign.concat()).expect("no fault");
+            for node in 2..=4 {
+                cluster.boot(node).await;
+                sleep(Duration::from_secs(30)).await;
+            }
+            for node in 2..=4 {
+                assert_eq!(fetch(&cluster.client(node).await, id, 0, 0).await, "@0 a hw=1", "epoch {epoch}");
+            }
+            assert_eq!(trash::describe(&cluster.client(1).await).await, ["2 truncated 0..2"]);
+        });
+    }
+}
+
+#[test]
+fn a_sole_replica_reports_oldest_segments_that_vanished_with_the_files_that_listed_them() {
+    run(async {
+        let (mut cluster, _) = start(&[2], "").await;
+        cluster.stop(2).await;
+        for name in ["00000000000000000000.log", "leader-epoch-checkpoint", MANIFEST_FILE] {
+            cluster.disk(2).remove_file(&Path::new(LOG).join(name)).expect("it exists");
+        }
+        cluster.boot(2).await;
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(faults(&cluster, 2).await, [fault_kind::SEGMENT_MISSING]);
+    });
 }

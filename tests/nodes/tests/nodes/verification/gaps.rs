@@ -9,6 +9,7 @@ use crate::support::records::offset_at;
 const FIRST_TIMESTAMP: i64 = 1_700_000_000_000;
 
 /// Returns a cluster in which only node 2 runs a replica of `t`. It lacks its manifest and the second of `keys`.
+/// A key that starts with `-` is deleted.
 async fn start_with_gap(keys: [&str; 3]) -> (Cluster, WireUuid) {
     let mut cluster = Cluster::start_with(1, 3).await;
     let client = cluster.client(2).await;
@@ -20,10 +21,12 @@ async fn start_with_gap(keys: [&str; 3]) -> (Cluster, WireUuid) {
     ];
     create_on(&client, "t", &[2, 3], &configs).await;
     wait_for_isr(&client, "t", "2 [2, 3]").await;
-    for (time, key) in (FIRST_TIMESTAMP..).zip(keys.map(|it| Some(it.as_bytes()))) {
+    for (time, text) in (FIRST_TIMESTAMP..).zip(keys) {
+        let key = Some(text.trim_start_matches('-').as_bytes());
+        let value = key.filter(|_| !text.starts_with('-'));
         let (mut builder, mut bytes) = (BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0)), Vec::new());
         let timestamp = Timestamp::new(time);
-        builder.push(&NewRecord { timestamp, key, value: key, ..NewRecord::default() });
+        builder.push(&NewRecord { timestamp, key, value, ..NewRecord::default() });
         builder.finish(&mut bytes).expect("no codec");
         assert!(produce(&client, "t", -1, bytes.into()).await.is_ok());
     }
@@ -41,7 +44,13 @@ async fn start_with_gap(keys: [&str; 3]) -> (Cluster, WireUuid) {
 
 #[test]
 fn a_gap_is_damage_only_if_a_replica_has_a_live_record_in_it() {
-    for (keys, detections, served) in [(["a", "b", "c"], 1, 1), (["a", "b", "b"], 0, 2)] {
+    for (keys, detections, served) in [
+        (["a", "b", "c"], 1, 1),
+        (["a", "b", "b"], 0, 2),
+        (["a", "-a", "c"], 1, 1),
+        (["a", "-b", "c"], 0, 2),
+        (["a", "-a", "a"], 0, 2),
+    ] {
         run(async {
             let (mut cluster, id) = start_with_gap(keys).await;
             sleep(Duration::from_secs(30)).await;
@@ -89,5 +98,19 @@ fn an_undecided_gap_is_a_fault_and_delays_a_lookup_like_a_fetch() {
         cluster.boot(3).await;
         sleep(Duration::from_secs(60)).await;
         assert!(faults(&cluster, 2).await.is_empty());
+    });
+}
+
+#[test]
+fn no_consumer_passes_a_gap_after_a_replica_has_returned() {
+    run(async {
+        let (mut cluster, id) = start_with_gap(["a", "b", "c"]).await;
+        let client = cluster.client(2).await;
+        fetch(&client, id, 1, 0).await;
+        sleep(Duration::from_secs(31)).await;
+        assert_eq!(fetch(&client, id, 1, 0).await, "@2 c hw=3");
+        cluster.boot(3).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        assert_ne!(fetch(&client, id, 1, 0).await, "@2 c hw=3");
     });
 }

@@ -33,13 +33,14 @@ impl Log {
         let (disk, mut stored) = (self.disk.clone(), Some(LogManifest::default()));
         if entries.iter().any(|it| it.name == MANIFEST_FILE) {
             stored = LogManifest::read(disk.as_ref(), &self.dir)
-                .map_err(LogError::io("read the manifest of", &self.dir))?;
+                .map_err(LogError::io("read the manifest of", &self.dir))?
+                .filter(|it| !it.owner.is_some_and(|owner| self.is_other_partition(owner)));
         }
         let generation = stored.as_ref().map(|it| it.generation);
         if stored.is_none() {
             let path = self.dir.join(MANIFEST_FILE);
             self.repairs.push(format!(
-                "{}: the file is corrupt; the segments will be verified again",
+                "{}: the file is corrupt, or belongs to another log; the segments will be verified again",
                 path.display()
             ));
             // An unreadable file could become readable after the log has changed.
@@ -83,7 +84,9 @@ impl Log {
     fn withdraw_after_kafka(&mut self, entries: &[DirEntry]) -> Result<(), LogError> {
         let last = entries.iter().filter_map(|it| parse_name(&it.name, LOG_SUFFIX)).max();
         // A closed log that never rolled has no intents, was not compacted, and costs no IO.
-        let may_be_compacted = last > Some(Offset::ZERO) && self.manifest.contents.end() > Offset::ZERO;
+        let is_listed =
+            self.manifest.contents.end() > Offset::ZERO || self.manifest.contents.deleted_end.is_some();
+        let may_be_compacted = last > Some(Offset::ZERO) && is_listed;
         let Some(base) = last.filter(|_| may_be_compacted || self.intents.announced.is_some()) else {
             return Ok(());
         };
@@ -106,6 +109,7 @@ impl Log {
             manifest.segments.clear();
             manifest.damage.clear();
             manifest.replacement = None;
+            manifest.deleted_end = None;
         })?;
         // Recovery rebuilds the index.
         ignore_temporary(
@@ -199,17 +203,32 @@ impl Log {
     fn is_stray(&self, earlier: &[LogSegment], file: &LogSegment, params: &RecoveryParams) -> bool {
         let manifest = &self.manifest.contents;
         let Some(previous) = earlier.iter().rev().find(|it| it.size > 0) else { return false };
-        let Some(listed) = manifest.segments.get(&previous.base_offset) else { return false };
-        let is_unchanged = listed.size == previous.size;
-        if file.base_offset < listed.end {
+        let listed = manifest.segments.get(&previous.base_offset);
+        if let Some(listed) = listed.filter(|it| file.base_offset < it.end) {
             // Older files would revive the keys that compaction has deleted.
-            return is_unchanged || listed.end <= manifest.compacted_end;
+            return listed.size == previous.size || listed.end <= manifest.compacted_end;
         }
-        is_unchanged
-            && params.clean_shutdown
-            && params.recovery_point == listed.end
-            && file.base_offset > listed.end
-            && manifest.end() == listed.end
+        let Some(end) = params.closed_end().filter(|it| file.base_offset > *it && manifest.end() <= *it)
+        else {
+            return false;
+        };
+        match listed {
+            Some(listed) => listed.size == previous.size && listed.end == end,
+            None => LogEnd::of_segment(self.disk.as_ref(), &self.dir, previous.base_offset)
+                .is_ok_and(|it| it == end),
+        }
+    }
+
+    /// Suspects the records after the end that a clean shutdown has listed, and limits suspect records to the log.
+    pub(super) fn compare_end(&mut self, params: &RecoveryParams) {
+        if let Some(end) =
+            params.closed_end().filter(|it| *it == self.manifest.contents.end() && *it < self.end_offset)
+        {
+            self.suspect_from(end, &format!("the log was closed at offset {end}, but has later records"));
+        }
+        self.suspect_start =
+            self.suspect_start.map(|it| it.max(self.start_offset)).filter(|it| *it < self.end_offset);
+        self.recovery_point = self.recovery_point.min(self.verified_end_offset());
     }
 
     /// Whether `segment` is the one that is listed at `base`, under a lower name.
@@ -350,29 +369,26 @@ impl Log {
 
     /// Stores new damage, and completes an interrupted repair.
     pub(super) fn finish_comparison(&mut self, first_dirty: Offset) -> Result<(), LogError> {
-        let manifest = &mut self.manifest.contents;
         // A checkpoint above the end belongs to an earlier log with this name.
         if first_dirty <= self.end_offset {
+            let manifest = &self.manifest.contents;
             // After a crash, the checkpoint may be as old as the manifest, which must precede the removal of tombstones.
             let lacks_compaction =
                 !manifest.segments.is_empty() && manifest.compacted_end < self.tombstone_end.min(first_dirty);
             if (self.manifest.was_rolled_back || lacks_compaction) && manifest.end() < first_dirty {
-                self.manifest.was_rolled_back = true;
                 // The later segments may have lost the tombstones of keys that the older files have.
-                let end = self.suspect_gap_start.unwrap_or(first_dirty).min(manifest.end());
-                self.suspect_gap_start = Some(end.max(self.start_offset));
-                self.repairs.push(format!(
-                    "{}: older files were copied over this compacted log, and may have deleted keys",
-                    self.dir.display()
-                ));
+                let reason = "older files were copied over this compacted log, and may have deleted keys";
+                self.suspect_from(manifest.end().max(self.start_offset), reason);
+                self.manifest.was_rolled_back = true;
             }
+            let manifest = &mut self.manifest.contents;
             // That file has no checksum. If it is too high, a pass would remove tombstones but not the records that they delete.
             if first_dirty > manifest.compacted_end && !manifest.segments.is_empty() {
                 manifest.dirty_from.get_or_insert(manifest.compacted_end);
             }
             manifest.compacted_end = manifest.compacted_end.max(first_dirty);
         }
-        if manifest.replacement.is_some() {
+        if self.manifest.contents.replacement.is_some() {
             self.rebuild_epochs(None)?;
         } else if self.segments.iter().all(|it| it.damage.is_empty()) {
             return Ok(());

@@ -2,6 +2,7 @@
 
 mod crashes;
 mod damaged;
+mod files;
 mod gaps;
 mod reads;
 mod unsynced;

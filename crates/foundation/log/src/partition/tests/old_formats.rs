@@ -283,3 +283,28 @@ fn the_copy_of_a_trash_entry_keeps_a_compressed_message_that_crosses_its_end() {
         assert!((end..end.plus(5)).contains(&log.end_offset()), "{end}: {}", log.end_offset());
     }
 }
+
+#[test]
+fn a_lost_oldest_segment_without_epochs_is_told_from_a_deleted_one() {
+    for (second, is_deleted) in [(25, false), (50, false), (25, true)] {
+        let disk = MemDisk::new();
+        disk.create_dir_all(Path::new(DIR)).expect("no fault");
+        let path = |base: i64| Path::new(DIR).join(format!("{base:020}.log"));
+        for offsets in [5..second, second..55] {
+            disk::write_atomically(&disk, &path(offsets.start), &fixture(MIXED, offsets)).expect("no fault");
+        }
+        let params = RecoveryParams {
+            clean_shutdown: true,
+            recovery_point: Offset::new(55),
+            ..RecoveryParams::default()
+        };
+        let mut log = reopen(&disk, LARGE, params);
+        assert!(!log.lacks_oldest_segments());
+        match is_deleted {
+            true => log.advance_start_offset(Offset::new(second), &erase()).expect("no fault"),
+            false => disk.remove_file(&path(5)).expect("it exists"),
+        }
+        let recorded = reopen(&disk, LARGE, params).recorded_start_offset();
+        assert_eq!(recorded.get(), if is_deleted { second } else { 5 });
+    }
+}

@@ -163,7 +163,7 @@ fn suspect_gap_is_kept_by_a_leader_and_truncated_by_a_follower() {
     let synced =
         |offset: i64| RecoveryParams { recovery_point: Offset::new(offset), ..RecoveryParams::default() };
     check(synced(9), |_| {}, 5, 13);
-    check(synced(9), |log| log.truncate_suspect_gap().expect("no fault"), 5, 5);
+    check(synced(9), |log| log.truncate_suspect().expect("no fault"), 5, 5);
     check(synced(9), |log| log.begin_epoch(LeaderEpoch::new(1)), 13, 13);
     check(synced(10), |_| {}, 13, 13);
     check(RecoveryParams { start_offset: Offset::new(7), ..synced(5) }, |_| {}, 7, 13);

@@ -153,3 +153,13 @@ fn the_longer_active_segment_of_another_log_adds_no_records() {
     let log = restart(&log, checkpoint(&log));
     assert_eq!((damage(&log), log.end_offset().get()), (vec![(37, 40)], 40));
 }
+
+#[test]
+fn a_segment_that_is_overwritten_while_its_log_is_open_is_not_served() {
+    let (disk, other) = (MemDisk::new(), MemDisk::new());
+    let mut log = copied(&disk, [0, 1, 2], b"a");
+    copied(&other, [0, 1, 2], b"b");
+    let bytes = disk::read_file(&other, &path(37), 1_000).expect("it exists");
+    disk.open(&path(37), OpenMode::WriteExisting).and_then(|it| it.write_at(&bytes, 0)).expect("no fault");
+    assert!(!passes(&mut log, 38, 1));
+}

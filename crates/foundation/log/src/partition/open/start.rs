@@ -1,0 +1,82 @@
+//! Finds the start offset of a log that is being opened, and the missing offsets before it.
+//!
+//! The checkpoint of the log directory, the epoch checkpoint and the manifest each record a start. One damaged file must
+//! neither hide records nor make their loss pass for a deletion.
+
+use model::Offset;
+
+use super::RecoveryParams;
+use crate::epochs::EpochCheckpointError;
+use crate::error::LogError;
+use crate::partition::Log;
+
+impl Log {
+    /// Finds the log start offset, and verifies the epochs, whose checkpoint begins at `stored_start`.
+    pub(super) fn recover_start(
+        &mut self,
+        params: &RecoveryParams,
+        stored_start: Option<Offset>,
+        epochs_error: Option<EpochCheckpointError>,
+        rescanned: Offset,
+    ) -> Result<(), LogError> {
+        let checkpointed = self.checkpointed_start(params, stored_start);
+        self.start_offset = checkpointed.clamp(self.segments[0].base_offset, self.end_offset);
+        let mut first_epoch_start = stored_start;
+        if matches!(epochs_error, Some(EpochCheckpointError::Missing))
+            && params.recovery_point == Offset::ZERO
+        {
+            // The log was never synced, and a deletion would have written the file. Recovery has read its epochs.
+            if params.was_killed {
+                self.restore_announced_start();
+            }
+            first_epoch_start = self.epochs.starts().next();
+        }
+        let lacks_epochs = epochs_error.is_some();
+        self.verify_epochs(epochs_error, rescanned)?;
+        let is_trusted = (params.clean_shutdown || params.verifies_start) && !self.epochs_verified;
+        self.verify_start_offset(first_epoch_start.filter(|_| is_trusted), checkpointed);
+        let first_base = self.segments[0].base_offset;
+        if let Some(deleted_end) = self.manifest.contents.deleted_end {
+            self.confirm_start_offset(deleted_end.min(self.start_offset));
+            if deleted_end.max(checkpointed) < first_base {
+                self.set_unexplained_start(deleted_end.max(checkpointed));
+            }
+            return Ok(());
+        }
+        let explained_end = checkpointed.max(stored_start.unwrap_or_default());
+        // Kafka leaves no epoch checkpoint in a log of format 0 or 1.
+        if (lacks_epochs || self.epochs_verified)
+            && explained_end < first_base
+            && !self.lacks_oldest_segments()
+            && (params.synced_prefix.is_some() || !self.has_legacy_at(self.start_offset)?)
+        {
+            self.set_unexplained_start(explained_end);
+        }
+        Ok(())
+    }
+
+    /// Returns the start in the directory's checkpoint or, if that was lost, the one on which the other two files agree.
+    fn checkpointed_start(&self, params: &RecoveryParams, stored_start: Option<Offset>) -> Offset {
+        let agreed =
+            self.manifest.contents.start.map(|(start, _)| start).filter(|it| Some(*it) == stored_start);
+        // A crash may have interrupted a restore that lowered the start.
+        agreed
+            .filter(|_| params.clean_shutdown && params.start_offset == Offset::ZERO)
+            .unwrap_or(params.start_offset)
+    }
+
+    /// Stores a start that the epoch checkpoint does not show, such as that of messages of format 0 or 1.
+    pub(super) fn store_start(&mut self) -> Result<(), LogError> {
+        let first = self.segments[0].base_offset;
+        let is_unrecorded = self.manifest.contents.deleted_end.is_none()
+            && !self.manifest.contents.segments.contains_key(&first)
+            && self.start_offset < self.epochs.starts().next().unwrap_or(self.end_offset);
+        if is_unrecorded {
+            self.manifest.contents.deleted_end = Some(self.recorded_start_offset().min(first));
+            self.manifest.is_dirty = true;
+        } else if self.manifest.contents.unexplained_start.is_none() {
+            return Ok(());
+        }
+        self.store_manifest()
+    }
+}

@@ -1,0 +1,72 @@
+//! Tests of logs that got the file of another log, or lost a checkpoint, while they were closed.
+
+use model::TopicId;
+
+use super::*;
+
+fn close(log: &mut Log) -> RecoveryParams {
+    log.close().expect("no fault");
+    RecoveryParams { clean_shutdown: true, high_watermark: log.end_offset(), ..checkpoint(log) }
+}
+
+/// Copies a file from the log of another topic, which ends at offset 60.
+fn copy_foreign(disk: &MemDisk, path: &Path) {
+    let (other, id) = (MemDisk::new(), "b3RoZXItdG9waWMtaWQxMg".parse::<TopicId>().ok());
+    let mut log =
+        Log::create(Arc::new(other.clone()), DIR.into(), options(SEGMENT_BYTES), id).expect("no fault");
+    (0..30).for_each(|_| append(&mut log, 2, 9).expect("no fault"));
+    close(&mut log);
+    let bytes = disk::read_file(&other, path, 10_000).expect("it exists");
+    disk::write_atomically(disk, path, &bytes).expect("no fault");
+}
+
+#[test]
+fn the_manifest_of_another_log_is_ignored() {
+    let disk = MemDisk::new();
+    let mut log = filled(&disk, SEGMENT_BYTES);
+    let params = close(&mut log);
+    copy_foreign(&disk, &log.dir.join(MANIFEST_FILE));
+    let mut log = restart(&log, params);
+    assert_eq!(verify(&mut log), []);
+    assert_contains(&mut log, 0, 40);
+}
+
+#[test]
+fn the_manifest_stays_valid_under_a_new_topic_id() {
+    let disk = MemDisk::new();
+    let mut log = filled(&disk, SEGMENT_BYTES);
+    log.change_topic_id("b3RoZXItdG9waWMtaWQxMg".parse().expect("an ID")).expect("no fault");
+    disk.remove_file(&path(10)).expect("it exists");
+    assert_eq!(damage(&restart(&log, checkpoint(&log))), [(10, 20)]);
+}
+
+#[test]
+fn a_segment_that_continues_a_closed_log_is_suspect() {
+    let disk = MemDisk::new();
+    let mut log = filled(&disk, SEGMENT_BYTES);
+    let params = close(&mut log);
+    copy_foreign(&disk, &path(40));
+    let mut log = restart(&log, params);
+    assert_eq!(log.verified_end_offset()..log.end_offset(), range(40, 50));
+    assert!(log.reject_latest_epoch().expect("no fault"));
+    assert_contains(&mut log, 0, 40);
+}
+
+#[test]
+fn a_segment_beyond_the_end_of_a_closed_log_is_stray_without_a_manifest_too() {
+    let disk = MemDisk::new();
+    let mut log = filled(&disk, SEGMENT_BYTES);
+    let params = RecoveryParams { synced_prefix: None, ..close(&mut log) };
+    disk.remove_file(&log.dir.join(MANIFEST_FILE)).expect("it exists");
+    copy_foreign(&disk, &path(50));
+    assert_contains(&mut restart(&log, params), 0, 40);
+}
+
+#[test]
+fn deleted_records_do_not_return_with_the_loss_of_the_start_checkpoint() {
+    let mut log = filled(&MemDisk::new(), SEGMENT_BYTES);
+    let disposal = Disposal::Trash(Reason::new(TrashCause::RecordsDeleted, "by a test"));
+    log.advance_start_offset(Offset::new(4), &disposal).expect("no fault");
+    let params = RecoveryParams { start_offset: Offset::ZERO, ..close(&mut log) };
+    assert_contains(&mut restart(&log, params), 4, 40);
+}
