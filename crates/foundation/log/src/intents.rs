@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! VERSION CRC32C_OF_THE_OTHER_LINES
-//! GAPS_END ALLOWS_GAPS, followed by BASE FIRST_CRC for each segment
+//! GAPS_END ALLOWS_GAPS SUSPECT_START, followed by BASE FIRST_CRC for each segment
 //! EPOCH START, for each epoch
 //! ```
 
@@ -28,6 +28,8 @@ pub(crate) struct AppendIntents {
     pub gaps_end: Offset,
     /// Whether the log is copying batches with gaps, which are too many to announce one by one.
     pub allows_gaps: bool,
+    /// The start of the records that recovery has found suspect. The next append ends that.
+    pub suspect_start: Option<Offset>,
     /// The epoch of the batches from each offset on. The offsets ascend.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
     /// The base offsets of the last segments, with the CRCs of their first batches.
@@ -63,7 +65,13 @@ pub(crate) struct IntentCheck {
 impl AppendIntents {
     /// Returns intents that exclude nothing below `end`.
     pub fn new(end: Offset) -> Self {
-        Self { gaps_end: end, allows_gaps: false, epochs: Vec::new(), segments: Vec::new() }
+        Self {
+            gaps_end: end,
+            allows_gaps: false,
+            suspect_start: None,
+            epochs: Vec::new(),
+            segments: Vec::new(),
+        }
     }
 
     /// Whether all batches from `offset` on are announced to have `epoch`.
@@ -89,13 +97,15 @@ impl AppendIntents {
         (epoch != header.leader_epoch).then_some(epoch)
     }
 
-    /// Announces the `first` batch of the segment at `base`, in place of the segments that were truncated.
-    pub fn begin_segment(&mut self, base: Offset, first: &BatchHeader) {
-        self.segments.retain(|it| it.0 < base);
+    /// Announces the `first` batch of the segment at `base`, in place of the segments that were truncated. Returns whether
+    /// there were any.
+    pub fn begin_segment(&mut self, base: Offset, first: &BatchHeader) -> bool {
+        let truncated = self.segments.extract_if(.., |it| it.0 >= base).count();
         self.segments.push((base, first.crc));
         if self.segments.len() > SEGMENTS_MAX {
             self.segments.remove(0);
         }
+        truncated > 0
     }
 
     /// Whether the segment at `base` was announced with another batch than `first`.
@@ -111,6 +121,7 @@ impl AppendIntents {
         Some(Self {
             gaps_end: first.offset()?,
             allows_gaps: first.parse()?,
+            suspect_start: first.offset(),
             segments: std::iter::from_fn(|| first.offset().zip(first.parse())).collect(),
             epochs: epochs.collect::<Option<_>>()?,
         })
@@ -118,7 +129,8 @@ impl AppendIntents {
 
     /// Returns the text of the file.
     pub fn encode(&self) -> String {
-        let mut text = format!("{} {}", self.gaps_end, self.allows_gaps);
+        let suspect_start = self.suspect_start.map_or(-1, Offset::get);
+        let mut text = format!("{} {} {suspect_start}", self.gaps_end, self.allows_gaps);
         text.extend(self.segments.iter().map(|(base, crc)| format!(" {base} {crc}")));
         text.push('\n');
         text.extend(self.epochs.iter().map(|(epoch, start)| format!("{epoch} {start}\n")));

@@ -440,7 +440,9 @@ impl Log {
         }
         self.write_txn_index_checksums()?;
         self.store_manifest()?;
-        self.discard_intents()?;
+        if self.suspect_start.is_none() {
+            self.discard_intents()?;
+        }
         self.release();
         Ok(())
     }

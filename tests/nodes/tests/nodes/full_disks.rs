@@ -459,10 +459,15 @@ fn a_new_partition_waits_for_space_and_fails_no_other_log() {
         cluster.disk(2).require_space_for_dirs(3 * RESERVE);
         set_free_space(&cluster, 2, 2 * RESERVE).await;
         create_on(&cluster.client(1).await, "u", &[2], &[]).await;
-        tokio::time::sleep(Duration::from_secs(5)).await;
+        create_on(&cluster.client(1).await, "replicated", &[2, 1], &[]).await;
+        wait_for_isr(&client, "replicated", "1 [1]").await;
         assert_eq!(fetch(&client, leader(&client, "t").await.1, 0, 0).await, "@0 a hw=1");
         assert!(produce(&client, "u", 1, large("x")).await.is_err());
         cluster.disk(2).set_capacity(None);
         assert_eq!(produce_with_retries(&client, "u").await, 0);
+        wait_for_isr(&client, "replicated", "1 [1, 2]").await;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let facts = cluster.client(1).await.invoke(DescribeNode {}).await.expect("the facts");
+        assert!(facts.damaged_partitions.is_empty());
     });
 }

@@ -61,6 +61,10 @@ pub(super) fn open_partition(
     let is_full = log.as_ref().is_err_and(LogError::is_full);
     let is_dir_intact = source.is_some() || is_full;
     let awaits_retry = (is_new && is_full) || (source.is_some() && matches!(log, Err(LogError::Io { .. })));
+    if is_new && source.is_none() {
+        // The controller then lets another replica lead.
+        plane.options.broker.report_damage(key, is_full);
+    }
     let is_incomplete =
         source.zip(log.as_ref().ok()).is_some_and(|(it, log)| it.is_incomplete_copy(plane, log));
     let unopened = match &log {

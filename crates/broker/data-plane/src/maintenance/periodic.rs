@@ -353,9 +353,12 @@ pub async fn close_all(plane: &Arc<PlaneState>, threads: usize) -> bool {
     });
     let failed: usize = futures_util::future::join_all(closing).await.into_iter().sum();
     for name in PER_LOG_CHECKPOINTS {
-        checkpoint::write(plane, name).await;
+        checkpoint::rewrite_invalid(plane, name).await;
     }
-    failed == 0
+    // After a clean shutdown, recovery points count as the ends of the logs.
+    let is_outdated =
+        |dir| !plane.dirs.failed.contains(dir) && checkpoint::is_pending(plane, dir, RECOVERY_POINT);
+    failed == 0 && !(0..plane.dirs.all.len()).any(is_outdated)
 }
 
 fn close(partition: &Partition) -> bool {

@@ -2,7 +2,8 @@
 //!
 //! Recovery treats a batch that contradicts the intents like one with a wrong CRC. That needs complete intents:
 //! - An epoch is written without a sync, so that a failover stays fast. Epochs are compared only after a kill.
-//! - The start of a series of gaps is synced, so gaps are compared after a power loss too.
+//! - The start of a series of gaps is synced, and so is a first batch that replaces a truncated one. Both are compared
+//!   after a power loss too.
 //! - A file that cannot be written is removed, and a log without one is not compared.
 //!
 //! No flipped bit explains another first batch, or a contradiction that the next batch confirms. Then either the file is
@@ -20,6 +21,7 @@ use crate::error::LogError;
 use crate::intents::{AppendIntents, IntentCheck};
 use crate::manifest::read_checksummed;
 use crate::partition::Log;
+use crate::partition::listing::ignore_temporary;
 use crate::segment::{BatchCursor, FileBatch};
 
 impl Log {
@@ -98,11 +100,13 @@ impl Log {
             for header in headers {
                 intents.assign(header.leader_epoch, header.base_offset);
             }
+            // A power loss must not restore a file that makes the new batches suspect.
+            let mut syncs = intents.suspect_start.take().is_some() || begins_gaps;
             if let Some(first) = first_of_segment {
-                intents.begin_segment(self.active_segment().base_offset, first);
+                syncs |= intents.begin_segment(self.active_segment().base_offset, first);
             }
             intents.allows_gaps |= begins_gaps;
-            let write = |log: &mut Self| log.write_intents(&intents.encode(), begins_gaps);
+            let write = |log: &mut Self| log.write_intents(&intents.encode(), syncs);
             // The file may have changed even if the write fails, and the next append must then write it again.
             let were_gaps_durable = std::mem::take(&mut self.intents.are_gaps_durable);
             self.intents.announced = None;
@@ -134,6 +138,18 @@ impl Log {
             self.intents.announced = text.as_deref().and_then(AppendIntents::parse);
         }
         Ok(())
+    }
+
+    /// Stores that other files contradict the suspect records, because the next startup would no longer find that.
+    pub(super) fn store_suspicion(&mut self) -> Result<(), LogError> {
+        if self.suspect_start.is_none() || !self.was_overlooked {
+            return Ok(());
+        }
+        let mut intents = AppendIntents::new(self.end_offset);
+        intents.suspect_start = self.suspect_start;
+        let written = self.write_intents(&intents.encode(), true);
+        self.intents.announced = Some(intents);
+        ignore_temporary(written.map_err(LogError::io("write the append intents of", &self.dir)))
     }
 
     /// Makes recovery compare the unlisted batches from `from` on with the intents.
@@ -181,7 +197,7 @@ impl Log {
             return Ok(None);
         };
         if may_be_outdated {
-            if check.has_all_epochs {
+            if check.has_all_epochs || is_other_segment {
                 self.suspect_from(end, &reason);
             }
             return self.discard_intents().map(|()| None);

@@ -187,6 +187,7 @@ impl Log {
         }
         log.compare_end(&params);
         log.finish_comparison(params.first_dirty)?;
+        log.store_suspicion()?;
         log.store_start()?;
         // Close the files, because a node may have more logs than file descriptors. They are reopened on use.
         log.release();

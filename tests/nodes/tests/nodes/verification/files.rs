@@ -176,7 +176,7 @@ fn a_log_with_only_its_active_segment_gets_the_records_of_earlier_epochs_back() 
 
 #[test]
 fn the_longer_segment_of_another_log_wins_no_election_after_all_brokers_were_killed() {
-    for epoch in [0, 1, 50] {
+    for (epoch, starts_twice) in [(0, false), (1, true), (50, false)] {
         run(async move {
             let mut cluster = Cluster::start_configured(1, 4, "min.insync.replicas=2\n").await;
             let client = cluster.client(2).await;
@@ -184,8 +184,10 @@ fn the_longer_segment_of_another_log_wins_no_election_after_all_brokers_were_kil
             wait_for_isr(&client, "t", "2 [2, 3, 4]").await;
             assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
             let (_, id) = leader(&client, "t").await;
-            (2..=4).for_each(|node| cluster.kill_for_restart(node));
-            sleep(Duration::from_secs(30)).await;
+            for node in [4, 3, 2] {
+                cluster.kill_for_restart(node);
+                sleep(Duration::from_secs(15)).await;
+            }
             let foreign = [0, 1].map(|offset| {
                 let mut bytes = batch(&["x"], None).to_vec();
                 set_offset_and_epoch(&mut bytes, Offset::new(offset), LeaderEpoch::new(epoch));
@@ -193,6 +195,11 @@ fn the_longer_segment_of_another_log_wins_no_election_after_all_brokers_were_kil
             });
             let path = Path::new(LOG).join("00000000000000000000.log");
             disk::write_atomically(cluster.disk(2), &path, &foreign.concat()).expect("no fault");
+            if starts_twice {
+                cluster.boot(2).await;
+                cluster.ready(2).await;
+                cluster.stop(2).await;
+            }
             for node in 2..=4 {
                 cluster.boot(node).await;
                 sleep(Duration::from_secs(30)).await;

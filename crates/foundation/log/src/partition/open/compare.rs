@@ -219,12 +219,16 @@ impl Log {
         }
     }
 
-    /// Suspects the records after the end that a clean shutdown has listed, and limits suspect records to the log.
+    /// Suspects the records after the end that a clean shutdown has listed, and those that the last startup suspected.
     pub(super) fn compare_end(&mut self, params: &RecoveryParams) {
         if let Some(end) =
             params.closed_end().filter(|it| *it == self.manifest.contents.end() && *it < self.end_offset)
         {
             self.suspect_from(end, &format!("the log was closed at offset {end}, but has later records"));
+        }
+        let stored = self.intents.announced.as_ref().and_then(|it| it.suspect_start);
+        if let Some(start) = stored.filter(|it| *it < self.end_offset) {
+            self.suspect_from(start, &format!("the records from offset {start} on are still suspect"));
         }
         self.suspect_start =
             self.suspect_start.map(|it| it.max(self.start_offset)).filter(|it| *it < self.end_offset);

@@ -70,3 +70,21 @@ fn deleted_records_do_not_return_with_the_loss_of_the_start_checkpoint() {
     let params = RecoveryParams { start_offset: Offset::ZERO, ..close(&mut log) };
     assert_contains(&mut restart(&log, params), 4, 40);
 }
+
+#[test]
+fn the_unsynced_segment_of_another_log_is_suspect_until_the_next_append() {
+    for was_killed in [true, false] {
+        let (disk, params) = (MemDisk::new(), RecoveryParams { was_killed, ..RecoveryParams::default() });
+        let mut log = new_log(&disk, SEGMENT_BYTES);
+        append(&mut log, 1, 9).expect("no fault");
+        copy_foreign(&disk, &path(0));
+        for _ in 0..2 {
+            log = restart(&log, params);
+            assert_eq!(log.verified_end_offset()..log.end_offset(), range(0, 10));
+            log.close().expect("no fault");
+        }
+        log.begin_epoch(LeaderEpoch::new(10));
+        append(&mut log, 2, 10).expect("no fault");
+        assert_eq!(restart(&log, params).verified_end_offset().get(), 12);
+    }
+}
