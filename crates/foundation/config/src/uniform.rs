@@ -32,6 +32,10 @@ const TIMESTAMP_BEFORE_KEY: &str = "log.message.timestamp.before.max.ms";
 /// Brokers register these settings too, although they are not agreed, so that one high value neither delays retention
 /// nor erases the trash, and one stale location gets no uploads.
 const ALSO_REGISTERED: [&str; 4] = [RETENTION_CHECK_KEY, REMOTE_CHECK_KEY, RESERVE_KEY, TIERING_KEY];
+/// Under `LogAppendTime`, a record with an old timestamp does not expire early.
+const TIMESTAMP_TYPES: [&str; 2] = ["CreateTime", "LogAppendTime"];
+/// The compression types by their usual ratio. Producers do not compress by default.
+const CODECS_BY_RATIO: [&str; 6] = ["uncompressed", "producer", "snappy", "lz4", "gzip", "zstd"];
 
 /// A setting that must be equal on all nodes of each role that reads it.
 #[derive(Clone, Copy, Debug)]
@@ -67,8 +71,10 @@ enum Order {
     FreeSpace,
     /// The list with fewer cleanup policies.
     Policies,
-    /// `LogAppendTime`, under which a record with an old timestamp does not expire early.
-    TimestampType,
+    /// The higher compression level.
+    Level,
+    /// The later one of these values.
+    Ranked(&'static [&'static str]),
 }
 
 /// The operations that a difference between brokers stops.
@@ -89,12 +95,18 @@ const SETTINGS: &[Setting] = &[
         .blocks(Blocks::Both),
     Setting::agreed("log.cleaner.min.compaction.lag.ms", Order::Limit, Some("min.compaction.lag.ms"))
         .blocks(Blocks::Both),
-    Setting::agreed("log.message.timestamp.type", Order::TimestampType, None).blocks(Blocks::Balancer),
+    Setting::agreed("log.message.timestamp.type", Order::Ranked(&TIMESTAMP_TYPES), None)
+        .blocks(Blocks::Balancer),
     Setting::agreed(model::TRASH_RETENTION_KEY, Order::Limit, None),
     Setting::agreed(TRASH_MIN_FREE_KEY, Order::FreeSpace, None),
     Setting::agreed("offsets.retention.minutes", Order::Limit, None).blocks(Blocks::Both),
     Setting::agreed("producer.id.expiration.ms", Order::Limit, None),
     Setting::agreed("transactional.id.expiration.ms", Order::Limit, None),
+    // These four decide how many records fit into `retention.bytes`.
+    Setting::agreed("compression.type", Order::Ranked(&CODECS_BY_RATIO), None),
+    Setting::agreed("compression.gzip.level", Order::Level, None),
+    Setting::agreed("compression.lz4.level", Order::Level, None),
+    Setting::agreed("compression.zstd.level", Order::Level, None),
     // These three postpone deletion after a quorum recovery, which must work from the first broker that starts.
     Setting::compared("log.cleaner.enable").blocks(Blocks::Migration),
     Setting::compared(RETENTION_CHECK_KEY),
@@ -109,8 +121,6 @@ const SETTINGS: &[Setting] = &[
     Setting::compared("log.remote.copy.lag.bytes"),
     Setting::compared("log.segment.bytes"),
     Setting::compared("log.roll.ms"),
-    // A leader's value decides how many records fit into `retention.bytes`.
-    Setting::compared("compression.type"),
     Setting::compared("log.cleaner.max.compaction.lag.ms").blocks(Blocks::Migration),
     Setting::compared("log.flush.interval.messages").blocks(Blocks::Balancer),
     Setting::compared("message.max.bytes").blocks(Blocks::Both),
@@ -280,7 +290,10 @@ impl Setting {
                 let shared = one.split(',').filter(|policy| other.split(',').any(|it| it == *policy));
                 shared.collect::<Vec<_>>().join(",")
             }
-            Order::TimestampType => std::cmp::max_by_key(one, other, |it| *it == "LogAppendTime").to_owned(),
+            Order::Level => std::cmp::max_by_key(one, other, |text| text.parse::<i64>().ok()).to_owned(),
+            Order::Ranked(values) => {
+                std::cmp::max_by_key(one, other, |text| values.iter().position(|it| it == text)).to_owned()
+            }
         }
     }
 
@@ -330,6 +343,26 @@ mod tests {
         for (lower, higher) in [("9", "10"), ("0", "-1"), ("-1", "500000000000")] {
             assert_eq!([setting.laxest(lower, higher), setting.laxest(higher, lower)], [lower; 2]);
         }
+    }
+
+    #[test]
+    fn a_topic_gets_the_agreed_compression() {
+        let (majority, odd) =
+            (set("compression.type=zstd"), set("compression.type=uncompressed compression.zstd.level=-9"));
+        let agree = |it: Setting| {
+            let value =
+                it.laxest(&it.value(&Layers::from_file(&majority)), &it.value(&Layers::from_file(&odd)));
+            (
+                it.key.to_owned(),
+                AgreedValue { value, broker_override: None, majority_value: None, is_tentative: false },
+            )
+        };
+        let agreed: AgreedValues = agreed_settings().map(agree).collect();
+        let compression = |layers| TopicConfig::resolve(&set(""), &layers).compression;
+        assert_eq!(
+            compression(Layers::from_file(&odd).with_agreed(&agreed)),
+            compression(Layers::from_file(&majority))
+        );
     }
 
     #[test]
