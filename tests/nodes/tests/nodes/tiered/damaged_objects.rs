@@ -291,10 +291,13 @@ fn the_segments_before_a_manifest_without_an_owner_are_kept_and_reported() {
         write(&leader, 0..20).await;
         sleep(UPLOAD_TIME).await;
         let stored = objects(&cluster, ".segment");
+        let own_manifests = objects(&cluster, ".manifest");
         let copy = stored[0].with_file_name("0000000000-0000000099.manifest");
         write_atomically(&cluster.shared, &copy, b"remote log 1\nstart 15\ncrc32c 7c74aa17\n")
             .expect("no fault");
         let leader = fail_over(&mut cluster, &client).await;
+        check_stalled(&cluster, 3, "the newest manifest omits or contradicts").await;
+        own_manifests.iter().for_each(|it| cluster.shared.remove_file(it).expect("it exists"));
         sleep(RETRIES).await;
         assert_eq!(objects(&cluster, ".segment")[..5], stored[..5]);
         let facts = leader.invoke(DescribeNode {}).await.expect("the facts").records.expect("it is a broker");
@@ -329,7 +332,7 @@ fn the_folder_of_another_topic_from_an_earlier_release_is_not_served() {
             write_atomically(&cluster.shared, &own.with_file_name(name), bytes).expect("no fault");
         }
         let leader = fail_over(&mut cluster, &client).await;
-        check_stalled(&cluster, 3, "has other records than the newest manifest").await;
+        check_stalled(&cluster, 3, "the newest manifest omits or contradicts").await;
         for (name, _) in &copies {
             cluster.shared.remove_file(&own.with_file_name(name)).expect("it exists");
         }

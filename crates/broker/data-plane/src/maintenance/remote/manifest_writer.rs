@@ -111,7 +111,7 @@ pub enum TieringError {
     },
     /// The manifest names no partition, and a segment that it does not list contradicts it.
     #[error(
-        "{folder}/{segment} has other records than the newest manifest lists at its offsets; nothing was deleted. If \
+        "{folder}/{segment} has records that the newest manifest omits or contradicts; nothing was deleted. If \
          objects of another partition were copied into the folder, move them all out of it, including their manifests; \
          `kastle log dump` shows a segment's records. Otherwise move this segment to a backup"
     )]

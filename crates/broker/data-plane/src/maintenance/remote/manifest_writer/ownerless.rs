@@ -9,8 +9,8 @@ use super::{ManifestWriter, TieringError};
 use crate::maintenance::remote::trash::TrashRules;
 
 impl ManifestWriter<'_> {
-    /// Fails if an unlisted segment contradicts `manifest`. Those before its start may only await their deletion, so they
-    /// are listed as diverged unless they have expired.
+    /// Fails if an unlisted segment contradicts `manifest`, or is unexpired and served by this partition's previous manifest.
+    /// Other unexpired ones before its start may only await their deletion, so they are listed as diverged.
     pub(super) async fn check_ownerless(
         &self,
         manifest: &mut Manifest,
@@ -20,19 +20,32 @@ impl ManifestWriter<'_> {
         let retention = RemoteRetention { age: retention.settled().age, bytes: None };
         let end = manifest.end().unwrap_or(manifest.start());
         let unlisted: Vec<_> = listing.unnamed(manifest).filter(|it| it.base < end).collect();
+        let previous = self.previous_own_manifest(listing).await?.unwrap_or_default();
         for id in unlisted {
             let Some(segment) = self.unless_lost(self.inspect_unlisted(id).await).await? else { continue };
-            if self.contradicts(&segment, manifest).await? {
+            let is_dropped =
+                id.base < manifest.start() && retention.retains(&segment, evidence.time.confirmed);
+            let was_served = previous.segments().iter().any(|it| it.id == id);
+            if (is_dropped && was_served) || self.contradicts(&segment, manifest).await? {
                 return Err(TieringError::MixedLogs {
                     segment: id,
                     folder: self.objects.folder().to_owned(),
                 });
             }
-            if id.base < manifest.start() && retention.retains(&segment, evidence.time.confirmed) {
+            if is_dropped {
                 manifest.add_diverged([segment]);
             }
         }
         Ok(())
+    }
+
+    /// Returns the manifest before the newest, if it names this partition. The leader of an earlier release deletes that one
+    /// before it removes any segment.
+    async fn previous_own_manifest(&self, listing: &Listing) -> Result<Option<Manifest>, TieringError> {
+        let earlier = listing.newest().into_iter().flat_map(|it| listing.obsolete_manifests(it));
+        let Some(previous) = earlier.filter(|it| !it.is_announcement()).max() else { return Ok(None) };
+        let found = self.unless_lost(self.objects.manifest_with_owner(previous).await).await?;
+        Ok(found.and_then(|(manifest, has_owner)| has_owner.then_some(manifest)))
     }
 
     /// Whether `manifest` has no equal copy of the first batch of `unlisted` within its offsets.
