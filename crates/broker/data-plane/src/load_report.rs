@@ -54,6 +54,7 @@ impl DataPlane {
             directories,
             replicas: replicas.collect(),
             address_errors: Vec::new(),
+            has_failed_directory: online.len() < plane.dirs.all.len() || !plane.dirs.absent.is_empty(),
         })
     }
 }

@@ -3209,6 +3209,8 @@ pub struct LoadReport {
     pub replicas: Vec<ReplicaLoad>,
     /// In every version, tag 0.
     pub address_errors: Vec<AddressError>,
+    /// In every version, tag 1.
+    pub has_failed_directory: bool,
 }
 
 impl Wire for LoadReport {
@@ -3223,6 +3225,9 @@ impl Wire for LoadReport {
         if !self.address_errors.is_empty() {
             tags.put(0, &self.address_errors, form)?;
         }
+        if self.has_failed_directory {
+            tags.put(1, &self.has_failed_directory, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -3233,10 +3238,12 @@ impl Wire for LoadReport {
             directories: Wire::get(form, reader)?,
             replicas: Wire::get(form, reader)?,
             address_errors: Vec::new(),
+            has_failed_directory: false,
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 0 => record.address_errors = Wire::get(form, reader)?,
+                1 => record.has_failed_directory = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)

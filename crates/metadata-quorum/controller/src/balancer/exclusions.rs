@@ -21,12 +21,14 @@ pub enum Exclusion {
     SharedAddress { address: String, other: NodeId },
     /// It does not reach itself at an advertised address, with this error.
     WrongAddress(String),
+    /// One of its log directories has failed. If that returns with a second log of a partition, the broker cannot start.
+    FailedDirectory,
 }
 
 impl Exclusion {
     /// Whether the broker is still a reliable follower, so that it may get a repair that no other broker can.
     pub fn allows_repairs(&self) -> bool {
-        matches!(self, Self::SharedAddress { .. } | Self::WrongAddress(_))
+        matches!(self, Self::SharedAddress { .. } | Self::WrongAddress(_) | Self::FailedDirectory)
     }
 }
 
@@ -34,7 +36,9 @@ impl Exclusion {
 pub fn find(image: &Image, reports: &BTreeMap<NodeId, &LoadReport>) -> BTreeMap<NodeId, Exclusion> {
     let dissenters = |own: &LoadReport| reports.values().filter(|it| difference(own, it).is_some()).count();
     let reference = reports.values().copied().min_by_key(|it| dissenters(it));
-    let mut exclusions = wrong_addresses(reports);
+    let failed = reports.iter().filter(|(_, report)| report.has_failed_directory);
+    let mut exclusions = BTreeMap::from_iter(failed.map(|(node, _)| (*node, Exclusion::FailedDirectory)));
+    exclusions.extend(wrong_addresses(reports));
     exclusions.extend(shared_addresses(image, reports));
     for broker in image.brokers().filter(|it| is_active(it)) {
         let exclusion =

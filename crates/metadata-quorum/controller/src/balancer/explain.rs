@@ -305,6 +305,9 @@ fn excluded_broker(node: NodeId, exclusion: &Exclusion) -> BalancerProblem {
             (false, format!("it differs from other brokers in {name}"), SAME_SETTINGS)
         }
         Exclusion::Degraded => (false, "it is degraded".to_owned(), "run `kastle doctor`"),
+        Exclusion::FailedDirectory => {
+            (false, "one of its log directories has failed".to_owned(), "run `kastle doctor`")
+        }
         Exclusion::WrongAddress(error) => (
             true,
             format!("its advertised address {error}"),

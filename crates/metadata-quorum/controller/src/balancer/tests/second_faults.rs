@@ -148,3 +148,16 @@ fn a_leader_that_is_marked_as_damaged_is_not_copied() {
     assert_eq!(fixture.run(25), [""; 0]);
     fixture.assert_problem("no leader with an intact log");
 }
+
+#[test]
+fn a_broker_with_a_failed_directory_gets_no_replicas_for_its_load() {
+    let partitions = [0, 1, 2, 3, 4, 5].map(|index| format!("\nt-{index} replicas=1 leader=1"));
+    let mut fixture = Fixture::new(&format!("broker 1\nbroker 2\nbroker 3{}", partitions.concat()));
+    fixture.edit = Box::new(|node, report| {
+        report.has_failed_directory = node == 3;
+        None
+    });
+    let moves = fixture.run(10);
+    assert!(!moves.is_empty() && moves.iter().all(|it| it.contains(" 1>2")), "{moves:?}");
+    fixture.assert_problem("broker 3 is excluded from moves: one of its log directories has failed");
+}
