@@ -45,7 +45,7 @@ const CHECKSUM_PREFIX: &str = "__kastle_crc32c 2147483647 ";
 /// The last line of [`RECOVERY_POINT`]. Kafka and release 0.4 drop it.
 const MANIFESTS_LINE: &str = "__kastle_manifests 2147483647 0\n";
 /// A line has at most about 300 bytes, and a directory holds far fewer than a million partitions.
-const FILE_BYTES_MAX: u64 = 512 << 20;
+pub(crate) const FILE_BYTES_MAX: u64 = 512 << 20;
 
 /// The reason a checkpoint cannot be read.
 #[derive(Debug, thiserror::Error)]

@@ -3,6 +3,9 @@
 //! The marker exists only while all logs are closed and flushed: it is removed before the first log is opened
 //! and written after the last log is closed. It contains the broker epoch, which proves to the controller
 //! that no acknowledged records were lost (KIP-966).
+//!
+//! A backup that is copied over the directory may leave the marker in place. So it also has a checksum of the recovery
+//! points, which are the ends of the closed logs. Kafka and earlier releases ignore that field.
 
 use std::io;
 use std::path::Path;
@@ -10,10 +13,13 @@ use std::path::Path;
 use disk::Disk;
 use model::BrokerEpoch;
 
+use crate::checkpoint::{self, RECOVERY_POINT};
+
 /// The file name of the marker.
 pub(super) const MARKER: &str = ".kafka_cleanshutdown";
 /// The marker is one short line.
 const BYTES_MAX: u64 = 4 << 10;
+const CHECKSUM_FIELD: &str = "kastleRecoveryPointsCrc";
 
 /// Returns `None` if `dir` has no marker, and otherwise the broker epoch in the marker, if it has one.
 pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Option<BrokerEpoch>>> {
@@ -29,6 +35,13 @@ pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Option<BrokerEpoch
     }
 }
 
+/// Whether the marker in `dir` was written for other recovery points than the directory has now.
+pub fn is_outdated(disk: &dyn Disk, dir: &Path) -> bool {
+    let bytes = disk::read_file(disk, &dir.join(MARKER), BYTES_MAX).unwrap_or_default();
+    parse_number(&String::from_utf8_lossy(&bytes), CHECKSUM_FIELD)
+        .is_some_and(|stored| recovery_points_crc(disk, dir).ok().map(i64::from) != Some(stored))
+}
+
 /// Durably removes the marker. Call this before opening any log.
 pub fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let path = dir.join(MARKER);
@@ -39,20 +52,32 @@ pub fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes the marker. Call this after closing the last log.
+/// Writes the marker. Call this after closing the last log, and writing the checkpoints.
 pub fn write(disk: &dyn Disk, dir: &Path, epoch: Option<BrokerEpoch>) -> io::Result<()> {
     let epoch = epoch.map_or(-1, BrokerEpoch::get);
-    let text = format!("{{\"version\":0,\"brokerEpoch\":{epoch}}}");
+    let crc = recovery_points_crc(disk, dir)?;
+    let text = format!("{{\"version\":0,\"brokerEpoch\":{epoch},\"{CHECKSUM_FIELD}\":{crc}}}");
     disk::write_atomically(disk, &dir.join(MARKER), text.as_bytes())
+}
+
+fn recovery_points_crc(disk: &dyn Disk, dir: &Path) -> io::Result<u32> {
+    match disk::read_file(disk, &dir.join(RECOVERY_POINT), checkpoint::FILE_BYTES_MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
+        read => Ok(crc32c::crc32c(&read?)),
+    }
 }
 
 /// Parses the broker epoch. Kafka before 3.8 wrote an empty marker: a clean shutdown with an unknown epoch.
 fn parse_epoch(text: &str) -> Option<BrokerEpoch> {
-    let (_, rest) = text.split_once("\"brokerEpoch\"")?;
+    BrokerEpoch::from_wire(parse_number(text, "brokerEpoch")?)
+}
+
+fn parse_number(text: &str, field: &str) -> Option<i64> {
+    let (_, rest) = text.split_once(&format!("\"{field}\""))?;
     let digits = rest.trim_start().strip_prefix(':')?.trim_start();
-    // Require a terminator: a truncated number would parse as a different epoch.
+    // Require a terminator: a truncated number would parse as a different one.
     let end = digits.find(|character: char| !character.is_ascii_digit())?;
-    BrokerEpoch::from_wire(digits[..end].parse().ok()?)
+    digits[..end].parse().ok()
 }
 
 #[cfg(test)]

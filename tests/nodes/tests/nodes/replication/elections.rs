@@ -471,3 +471,26 @@ fn longest_log_is_elected_after_all_replicas_lost_power() {
         check(&cluster, &client, "3 [2, 3]", "@0 a hw=1").await;
     });
 }
+
+#[test]
+fn a_backup_that_is_copied_over_a_cleanly_stopped_broker_does_not_lead() {
+    run(async {
+        let mut cluster = Cluster::start_with(1, 4).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[2, 3, 4], &[("min.insync.replicas", "2")]).await;
+        wait_for_isr(&cluster.client(2).await, "t", "2 [2, 3, 4]").await;
+        write(&cluster, 2, "a").await;
+        tokio::time::sleep(Duration::from_secs(70)).await;
+        let backup = cluster.disk(2).deep_copy();
+        write(&cluster, 2, "b").await;
+        for node in [4, 3, 2] {
+            cluster.stop(node).await;
+        }
+        let marker = Path::new("/data/.kafka_cleanshutdown");
+        let current = disk::read_file(cluster.disk(2), marker, 1_000).expect("it exists");
+        disk::write_atomically(&backup, marker, &current).expect("no fault");
+        cluster.replace_disk(2, backup);
+        start(&mut cluster, &[2, 3, 4]).await;
+        check(&cluster, &client, "3 [2, 3, 4]", "@0 a @1 b hw=2").await;
+    });
+}

@@ -201,7 +201,11 @@ impl NodeStartup {
 
 /// Reads and permanently removes the clean shutdown marker in `dir`.
 fn take_marker(disk: &dyn Disk, dir: &Path) -> std::io::Result<Option<Option<BrokerEpoch>>> {
-    let found = clean_shutdown::read(disk, dir)?;
+    let mut found = clean_shutdown::read(disk, dir)?;
+    if clean_shutdown::is_outdated(disk, dir) {
+        tracing::warn!(dir = %dir.display(), "the recovery points have changed since the shutdown, as after a restore from a backup; treating it as unclean");
+        found = None;
+    }
     clean_shutdown::remove(disk, dir)?;
     Ok(found)
 }
