@@ -251,7 +251,7 @@ fn faults(state: &PartitionState) -> Vec<(FaultKind, String, Option<Offset>)> {
     if let Some((_, error)) = known.shard_error.as_ref().filter(|(epoch, _)| state.is_leader_in(*epoch)) {
         found.push((FaultKind::ShardNotLoaded, error.clone(), None));
     }
-    if let Some((peer, range)) = known.difference.as_ref().filter(|(_, it)| it.end > offsets.start) {
+    if let Some((peer, range)) = log.difference() {
         let error = format!(
             "broker {peer} has other records between offsets {} and {}",
             range.start,

@@ -10,6 +10,7 @@
 //! segment BASE END SIZE MAX_TIMESTAMP DIGEST GAPS_END IS_CLOSED FIRST_CRC
 //! damage SEGMENT START END FIRST_BYTE END_BYTE CAUSE UNSTABLE_FROM
 //! lost START END
+//! differs BROKER START END
 //! dirty OFFSET
 //! replaced START END, followed by lines `staged BASE` and `obsolete BASE`
 //! ```
@@ -22,7 +23,7 @@ use std::sync::{Arc, PoisonError};
 
 use disk::{Disk, OpenMode, is_full, read_file, write_atomically};
 use locks::Mutex;
-use model::{Offset, PartitionIndex, TrashCause};
+use model::{NodeId, Offset, PartitionIndex, TrashCause};
 
 use crate::damage::{Damage, DamageCause};
 use crate::dirs::log_dir::MANIFEST_FILE;
@@ -44,7 +45,7 @@ pub(crate) struct LogManifest {
     pub compacted_end: Offset,
     /// The log start offset and its cause, unless it advanced routinely.
     pub start: Option<(Offset, TrashCause)>,
-    /// The end of the segments that were deleted on purpose. Once it is set, each deletion updates it first.
+    /// The end of the segments that were deleted on purpose. Each deletion updates it first.
     /// After a crash, the checkpoints may start below it.
     pub deleted_end: Option<Offset>,
     /// The start of the offsets before the first segment whose deletion no remaining file shows.
@@ -55,6 +56,8 @@ pub(crate) struct LogManifest {
     pub damage: Vec<Damage>,
     /// The ranges whose loss was accepted.
     pub lost: Vec<Range<Offset>>,
+    /// Another intact replica, and a range in which its records differ.
+    pub difference: Option<(NodeId, Range<Offset>)>,
     /// The first dirty offset, if the cleaner checkpoint may have passed records that were not compacted.
     pub dirty_from: Option<Offset>,
     pub replacement: Option<Replacement>,
@@ -145,6 +148,10 @@ impl LogManifest {
                 unstable_from: fields.offset(),
             }),
             "lost" => self.lost.push(fields.offset()?..fields.offset()?),
+            "differs" => {
+                self.difference =
+                    Some((NodeId::from_wire(fields.parse()?)?, fields.offset()?..fields.offset()?))
+            }
             "dirty" => self.dirty_from = fields.offset(),
             "replaced" => {
                 self.replacement.get_or_insert_default().offsets = fields.offset()?..fields.offset()?
@@ -170,6 +177,9 @@ impl LogManifest {
             format!("damage {segment} {start} {end} {} {} {cause} {unstable}\n", span.start, span.end)
         }));
         text.extend(self.lost.iter().map(|it| format!("lost {} {}\n", it.start, it.end)));
+        text.extend(
+            self.difference.iter().map(|(peer, it)| format!("differs {peer} {} {}\n", it.start, it.end)),
+        );
         text.extend(self.dirty_from.map(|it| format!("dirty {it}\n")));
         if let Some(Replacement { offsets, staged, obsolete }) = &self.replacement {
             text.extend([format!("replaced {} {}\n", offsets.start, offsets.end)]);

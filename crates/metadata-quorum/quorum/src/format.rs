@@ -37,7 +37,7 @@ pub enum FormatError {
         source: io::Error,
     },
     /// A file is corrupt.
-    #[error("{0}; format the directory again, or restore the file")]
+    #[error("{0}; restore the file from a backup, or from another controller of this cluster")]
     Damaged(String),
     /// A record cannot be encoded at the `metadata.version` that the bootstrap records set.
     #[error("a bootstrap record cannot be encoded: {0}")]

@@ -272,10 +272,10 @@ fn the_command_locates_a_difference_that_stops_a_move_until_a_replica_is_replace
         for node in [2, 3] {
             assert_eq!(faults(&cluster, node).await, [fault_kind::REPLICAS_DIFFER]);
         }
-        // The move finds the difference again after a restart.
         cluster.stop(3).await;
         cluster.boot(3).await;
         sleep(Duration::from_secs(30)).await;
+        assert_eq!(faults(&cluster, 3).await, [fault_kind::REPLICAS_DIFFER]);
         let client = cluster.client(1).await;
         reassign(&client, "t", &[3]).await;
         sleep(Duration::from_secs(60)).await;

@@ -75,8 +75,8 @@ impl MetadataApplier {
         if has_peers || !is_compacted {
             log.hold_gaps();
         }
-        if !has_peers {
-            log.pass_missing_start();
+        if !has_peers && !log.is_start_lost() {
+            log.release_start();
         }
     }
 

@@ -38,7 +38,7 @@ pub(super) async fn with_peer(
     partition: &Arc<Partition>,
     peers: &BrokerConnections,
 ) {
-    let Some(peer) = choose_peer(plane, partition) else { return };
+    let Some(peer) = choose_peer(plane, partition).await else { return };
     let was_known = differing_peer(&partition.peek()).is_some();
     if differs_from(plane, partition, (peers, peer), REQUEST_TIMEOUT).await && !was_known {
         // The leader records it too, and stops its uploads.
@@ -79,7 +79,9 @@ pub(super) async fn differs_from(
     }
     let Some((offsets, is_equal)) = compared else { return is_known };
     if is_equal {
-        partition.peek().faults.difference.take_if(|it| it.0 == peer);
+        if is_known {
+            store_difference(plane, partition, None).await;
+        }
         return false;
     }
     tracing::error!(
@@ -87,14 +89,32 @@ pub(super) async fn differs_from(
         "intact replicas have different records at equal offsets; run `kastle doctor`"
     );
     plane.integrity.stats().differences += 1;
-    partition.peek().faults.difference = Some((peer, offsets));
+    store_difference(plane, partition, Some((peer, offsets))).await;
     true
+}
+
+/// Stores a result in the log, so that a restart releases no move or upload that waits for it.
+async fn store_difference(
+    plane: &Arc<PlaneState>,
+    partition: &Arc<Partition>,
+    difference: Option<(NodeId, Range<Offset>)>,
+) {
+    let (shared, partition) = (plane.clone(), partition.clone());
+    let store = move || {
+        let mut state = partition.peek();
+        if let Some(log) = state.log.as_mut().filter(|_| !shared.stop.is_cancelled())
+            && let Err(error) = log.store_difference(difference)
+        {
+            tracing::warn!(partition = %partition.name, %error, "cannot store the result of a comparison of replicas");
+        }
+        state.fail_if_poisoned();
+    };
+    plane.options.blocking.run(store).await;
 }
 
 /// Returns the replica that is known to differ in records that this one still has.
 pub fn differing_peer(state: &PartitionState) -> Option<NodeId> {
-    let (peer, offsets) = state.faults.difference.as_ref()?;
-    (offsets.end > state.log.as_ref()?.start_offset()).then_some(*peer)
+    state.log.as_ref()?.difference().map(|(peer, _)| peer)
 }
 
 /// Returns the digest of the first comparable part of `offsets`.
@@ -121,12 +141,15 @@ pub(super) async fn digest(
     (current == (epoch, offsets) && partition.revision() == revision).then_some(digest)
 }
 
-fn choose_peer(plane: &PlaneState, partition: &Partition) -> Option<NodeId> {
-    let (published, mut state) = (plane.options.published.get(), partition.peek());
+async fn choose_peer(plane: &Arc<PlaneState>, partition: &Arc<Partition>) -> Option<NodeId> {
+    let (published, known) = (plane.options.published.get(), differing_peer(&partition.peek()));
     let replicas = &published.image.partition(partition.key.0, partition.key.1)?.replicas;
-    state.faults.difference.take_if(|(peer, _)| !replicas.contains(peer));
-    match (&state.faults.difference, state.replica.role()) {
-        (Some((peer, _)), _) => Some(*peer),
+    if known.is_some_and(|peer| !replicas.contains(&peer)) {
+        store_difference(plane, partition, None).await;
+    }
+    let state = partition.peek();
+    match (differing_peer(&state), state.replica.role()) {
+        (Some(peer), _) => Some(peer),
         (None, ReplicaRole::Follower(follower)) => Some(follower.leader()),
         _ => None,
     }

@@ -105,20 +105,19 @@ fn decide(findings: &[PeerFinding], is_compacted: bool, waited: Duration) -> Opt
 }
 
 /// Records the oldest segments that were missing at startup as damage if another replica has their offsets, and allows
-/// reads and uploads if none has.
+/// reads and uploads if none has. A sole replica relies on its own files.
 pub(super) async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &Arc<Partition>) {
     let gap = partition.peek().log.as_ref().map(|log| log.recorded_start_offset()..log.start_offset());
     let Some(gap) = gap.filter(|it| !it.is_empty()) else { return };
     let Some(peers) = peers(plane, partition) else { return };
-    if peers.is_empty() {
-        return partition.peek().log.iter_mut().for_each(Log::pass_missing_start);
-    }
+    let is_lost = peers.is_empty() && partition.peek().log.as_ref().is_some_and(Log::is_start_lost);
     let mut queries = Vec::new();
     for peer in &peers {
         queries.push(Box::pin(read_start(&gap, |offsets| peer.read(offsets))));
     }
     let reads = join_all(queries).await;
-    let Some(first_batch) = reads.iter().flatten().find_map(|it| first_batch_of(it, &gap)) else {
+    let first_batch = reads.iter().flatten().find_map(|it| first_batch_of(it, &gap));
+    let Some(first_batch) = first_batch.or(is_lost.then_some(gap.start)) else {
         let findings: Vec<_> = reads.iter().map(|it| start_finding(it.as_ref(), gap.start)).collect();
         let waited = plane.integrity.queue_gap(partition.key, false);
         if decide(&findings, false, waited) == Some(false)

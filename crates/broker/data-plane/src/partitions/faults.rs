@@ -4,11 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use model::{LeaderEpoch, Millis, NodeId, Offset};
+use model::{LeaderEpoch, Millis, Offset};
 use tiering::RemoteSegment;
 
 use crate::partitions::remote::{Download, DownloadSpan};
@@ -25,8 +24,6 @@ const FETCH_AGE_MAX: Duration = Duration::from_secs(60);
 /// The known faults of a replica.
 #[derive(Default)]
 pub struct FaultState {
-    /// Another intact replica, and a range in which its records differ.
-    pub difference: Option<(NodeId, Range<Offset>)>,
     /// The directory of a log that is too corrupt to be opened, and the error.
     pub unopened: Option<(PathBuf, String)>,
     /// The error of the last compaction, and the log start offset at that time.

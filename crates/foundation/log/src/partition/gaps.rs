@@ -72,14 +72,11 @@ impl Log {
         self.set_unexplained_start(self.start_offset);
     }
 
-    /// Lets the consumers of a sole replica start after its missing oldest segments. They stay reported, unless Kafka or
-    /// an earlier release may have deleted them.
-    pub fn pass_missing_start(&mut self) {
-        self.manifest.is_start_undecided = false;
+    /// Whether the oldest segments are missing from a log that records each deletion. No other replica need confirm that.
+    pub fn is_start_lost(&self) -> bool {
         let known = &self.manifest.contents;
-        if known.generation == 0 && known.segments.is_empty() && known.deleted_end.is_none() {
-            self.release_start();
-        }
+        let is_recorded = known.generation > 0 || !known.segments.is_empty() || known.deleted_end.is_some();
+        is_recorded && known.unexplained_start.is_some()
     }
 
     /// Stops consumers at all undecided gaps again.

@@ -63,7 +63,7 @@ impl Log {
         let path = self.dir.join(MANIFEST_FILE);
         if self.disk.exists(&path).map_err(LogError::io("stat", &path))? {
             self.write_manifest(
-                LogManifest { owner: None, ..self.manifest_below(self.recovery_point) },
+                LogManifest { owner: None, difference: None, ..self.manifest_below(self.recovery_point) },
                 false,
             )?;
             self.manifest.is_dirty = true;

@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use disk::is_full;
-use model::{Offset, TrashCause};
+use model::{NodeId, Offset, TrashCause};
 
 use crate::damage::Damage;
 use crate::error::LogError;
@@ -36,6 +36,18 @@ impl Log {
     pub fn lost_ranges(&self) -> Vec<Range<Offset>> {
         let clipped = self.manifest.contents.lost.iter().map(|it| it.start.max(self.start_offset)..it.end);
         clipped.filter(|it| !it.is_empty()).collect()
+    }
+
+    /// Returns another intact replica, and a range in which it is known to differ from the records that this log still has.
+    pub fn difference(&self) -> Option<(NodeId, Range<Offset>)> {
+        self.manifest.contents.difference.clone().filter(|(_, it)| it.end > self.start_offset)
+    }
+
+    /// Stores the result of a comparison with another replica.
+    pub fn store_difference(&mut self, difference: Option<(NodeId, Range<Offset>)>) -> Result<(), LogError> {
+        self.manifest.is_dirty |= self.manifest.contents.difference != difference;
+        self.manifest.contents.difference = difference;
+        self.store_manifest()
     }
 
     /// Returns the cause of the log start offset, unless it is routine or unknown.

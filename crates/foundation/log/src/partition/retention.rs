@@ -143,9 +143,7 @@ impl Log {
         );
         let clearance = self.clear_first(count)?;
         let removed = self.segments[0].base_offset..self.segments[count].base_offset;
-        if count > 0
-            && (removed.start < self.manifest.listed_end || self.manifest.contents.deleted_end.is_some())
-        {
+        if count > 0 {
             self.withdraw(|manifest| {
                 manifest.remove(&removed);
                 manifest.deleted_end = Some(removed.end);

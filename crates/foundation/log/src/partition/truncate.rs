@@ -94,10 +94,12 @@ impl Log {
         self.untracked_epoch = self.untracked_epoch.max(untracked_epoch);
     }
 
-    /// Takes over the elections that the log which this copy replaces has observed. They decide the disposal of truncated
-    /// records, and no metadata change may repeat them before the next truncation.
-    pub fn inherit_elections(&mut self, replaced: &Self) {
+    /// Takes over the elections and the difference that the log which this copy replaces has observed. Elections decide the
+    /// disposal of truncated records, and no metadata change may repeat them before the next truncation.
+    pub fn inherit_observations(&mut self, replaced: &Self) {
         (self.was_overlooked, self.unclean_epoch) = (replaced.was_overlooked, replaced.unclean_epoch);
+        self.manifest.contents.difference = replaced.difference();
+        self.manifest.is_dirty |= replaced.difference().is_some();
         (self.restart_epoch, self.untracked_epoch) = (replaced.restart_epoch, replaced.untracked_epoch);
         (self.followed_epoch, self.assumed_epoch) = (replaced.followed_epoch, replaced.assumed_epoch);
     }

@@ -215,7 +215,7 @@ fn the_longer_segment_of_another_log_wins_no_election_after_all_brokers_were_kil
 #[test]
 fn a_sole_replica_reports_oldest_segments_that_vanished_with_the_files_that_listed_them() {
     run(async {
-        let (mut cluster, _) = start(&[2], "").await;
+        let (mut cluster, id) = start(&[2], "").await;
         cluster.stop(2).await;
         for name in ["00000000000000000000.log", "leader-epoch-checkpoint", MANIFEST_FILE] {
             cluster.disk(2).remove_file(&Path::new(LOG).join(name)).expect("it exists");
@@ -223,5 +223,6 @@ fn a_sole_replica_reports_oldest_segments_that_vanished_with_the_files_that_list
         cluster.boot(2).await;
         sleep(Duration::from_secs(60)).await;
         assert_eq!(faults(&cluster, 2).await, [fault_kind::SEGMENT_MISSING]);
+        assert_eq!(fetch(&cluster.client(2).await, id, 0, 0).await, "CORRUPT_MESSAGEhw=-1");
     });
 }

@@ -211,7 +211,7 @@ fn inherit_state(new: &mut Log, replaced: &Log) {
         new.begin_epoch(epoch);
     }
     new.copy_inherited(replaced);
-    new.inherit_elections(replaced);
+    new.inherit_observations(replaced);
 }
 
 impl FutureLog {
