@@ -176,6 +176,7 @@ fn process_partition(
         return PartitionOutcome::Applied;
     }
     let leader_start = Offset::from_wire(data.log_start_offset).unwrap_or_default();
+    state.is_unverified |= leader_start >= position.offset && may_have_diverged(&state, position);
     if state.is_unverified && diverging(data).is_none() {
         if leader_start > Offset::ZERO && leader_start >= position.offset {
             // The leader has nothing to compare, and the producer state here may come from records that it never had.
@@ -235,6 +236,12 @@ fn process_partition(
         .filter(|_| end.get() >= data.high_watermark && completes_moves_unverified(plane));
     let is_due = is_due || caught_up.is_some_and(|it| it.takes_sync(plane.options.clock.now(), dirty_since));
     if is_due { PartitionOutcome::Sync(end) } else { PartitionOutcome::Applied }
+}
+
+/// Whether a log ends with records of an earlier leader that are not known to be committed.
+fn may_have_diverged(state: &PartitionState, position: &FetchPosition) -> bool {
+    state.replica.high_watermark() < position.offset
+        && state.log.as_ref().and_then(Log::last_fetched_epoch).is_some_and(|it| it < position.epoch)
 }
 
 /// Whether the controller removes an old replica as soon as the new one joins the ISR, as Kafka and earlier releases do.
@@ -477,8 +484,8 @@ mod tests {
         let plane = &harness.data.plane;
         let partition = plane.partition(key).expect("it exists");
         let end = || partition.peek().log.as_ref().map_or(Offset::ZERO, log::Log::end_offset);
-        let position =
-            FetchPosition { partition: partition.clone(), epoch: LeaderEpoch::new(0), offset: end() };
+        let epoch = partition.peek().replica.leader_epoch().expect("it follows");
+        let position = FetchPosition { partition: partition.clone(), epoch, offset: end() };
         let topic = FetchableTopicResponse::default().with_topic_id(to_wire_uuid(TOPIC));
         let response = FetchResponse::default().with_responses(vec![topic.with_partitions(vec![data])]);
         process_all(plane, LEADER, &BTreeMap::from([(key, position)]), response);
@@ -530,6 +537,24 @@ mod tests {
             assert_eq!(apply_response(&harness, response.clone().with_diverging_epoch(ends)), (1, 3));
             assert_eq!(apply_response(&harness, response), (3, 3));
             assert!(harness.data.stop().await);
+        });
+    }
+
+    #[test]
+    fn records_of_an_earlier_leader_are_not_committed_by_a_leader_that_starts_after_them() {
+        run(async {
+            let mut harness = Harness::open(&disk(), true).await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)]).await;
+            let (mut batch, mut records) = (BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0)), Vec::new());
+            batch.push(&NewRecord::default());
+            batch.finish(&mut records).expect("no codec");
+            assert_eq!(
+                apply_response(&harness, PartitionData::default().with_records(Some(records.into()))),
+                (0, 1)
+            );
+            harness.apply_records(vec![change_leader(TOPIC, 0, 2)]).await;
+            let response = PartitionData::default().with_high_watermark(5).with_log_start_offset(1);
+            assert_eq!(apply_response(&harness, response), (0, 1));
         });
     }
 
