@@ -159,5 +159,7 @@ fn a_broker_with_a_failed_directory_gets_no_replicas_for_its_load() {
     });
     let moves = fixture.run(10);
     assert!(!moves.is_empty() && moves.iter().all(|it| it.contains(" 1>2")), "{moves:?}");
-    fixture.assert_problem("broker 3 is excluded from moves: one of its log directories has failed");
+    let status = fixture.balancer.status(&fixture.cluster.view(), &fixture.presence, false);
+    let note = "broker 3 is excluded from moves: one of its log directories has failed";
+    assert!(status.problems.iter().any(|it| it.message == note), "{status:?}");
 }
