@@ -130,8 +130,8 @@ impl<'a> Layers<'a> {
 pub(crate) fn first_canonical(candidates: &[(Source, &str, &str)]) -> Option<String> {
     candidates.iter().find_map(|&(_, name, text)| {
         let value = legacy::parse_stored(table::find(Scope::Broker, name)?, text)?;
-        // Their -2 is the limit of the whole log, not another spelling of -1.
-        if name.starts_with("log.local.retention.") {
+        // For these, a value below -1 has a meaning of its own.
+        if name.starts_with("log.local.retention.") || name == "compression.zstd.level" {
             return Some(value.to_string());
         }
         let unit = ["retention.ms", "segment.ms"]

@@ -34,8 +34,8 @@ const TIMESTAMP_BEFORE_KEY: &str = "log.message.timestamp.before.max.ms";
 const ALSO_REGISTERED: [&str; 4] = [RETENTION_CHECK_KEY, REMOTE_CHECK_KEY, RESERVE_KEY, TIERING_KEY];
 /// Under `LogAppendTime`, a record with an old timestamp does not expire early.
 const TIMESTAMP_TYPES: [&str; 2] = ["CreateTime", "LogAppendTime"];
-/// The compression types by their usual ratio. Producers do not compress by default.
-const CODECS_BY_RATIO: [&str; 6] = ["uncompressed", "producer", "snappy", "lz4", "gzip", "zstd"];
+/// The compression types by their usual ratio. Only `producer` never enlarges a batch.
+const CODECS_BY_RATIO: [&str; 6] = ["uncompressed", "snappy", "lz4", "gzip", "zstd", "producer"];
 
 /// A setting that must be equal on all nodes of each role that reads it.
 #[derive(Clone, Copy, Debug)]
@@ -411,6 +411,7 @@ mod tests {
         ] {
             assert_ne!(values(file), values(""), "{file}");
         }
+        assert_ne!(values("compression.zstd.level=-1"), values("compression.zstd.level=-1000"));
     }
 
     #[test]
