@@ -131,7 +131,7 @@ fn threads(options: &DataPlaneOptions, dirs: usize) -> usize {
 fn log_ends(opened: &LoadedLogs) -> Vec<(&TopicName, ReportedLogEnd)> {
     let logs = opened.logs.iter().filter_map(|(name, loaded)| Some((name, loaded.log.as_ref().ok()?)));
     logs.map(|(name, log)| {
-        let (topic_id, offset) = (log.topic_id(), log.verified_end_offset());
+        let (topic_id, offset) = (log.topic_id(), log.trusted_end_offset());
         let epoch =
             log.epoch_at(offset.plus(-1)).or(log.latest_epoch().filter(|_| offset == log.end_offset()));
         (&name.topic, ReportedLogEnd { partition: name.partition, topic_id, epoch, offset })

@@ -412,7 +412,7 @@ fn only_a_follower_truncates_at_a_suspect_gap() {
             let ends = harness.data.plane.partitions().into_iter().map(|partition| {
                 let state = partition.write();
                 let log = state.log.as_ref().expect("it can be read");
-                (log.verified_end_offset().get(), log.end_offset().get())
+                (log.trusted_end_offset().get(), log.end_offset().get())
             });
             assert_eq!(ends.collect::<Vec<_>>(), [(10, 10), (2, 2), (2, 10)]);
             assert!(!harness.data.stop().await, "a suspect log prevents a clean shutdown");

@@ -8,7 +8,7 @@
 //! They also fail at a [`Gap`] that nothing has explained.
 //!
 //! Two checks cover offsets that no manifest lists: [`crate::Log::lacks_oldest_segments`] before the first segment, and
-//! [`crate::Log::verified_end_offset`] after the listed batches.
+//! [`crate::Log::trusted_end_offset`] after the listed batches.
 
 use std::path::{Path, PathBuf};
 

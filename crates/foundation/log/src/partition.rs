@@ -255,7 +255,7 @@ impl Log {
 
     /// Returns the end of the records that recovery did not find suspect. Later ones follow a gap that a power loss may
     /// have left, or contradict the log's other files. They do not count in an election, and a follower fetches them again.
-    pub fn verified_end_offset(&self) -> Offset {
+    pub fn trusted_end_offset(&self) -> Offset {
         self.suspect_start.unwrap_or(self.end_offset)
     }
 

@@ -367,7 +367,7 @@ fn close(partition: &Partition) -> bool {
     // The log stays in the state, because the checkpoints are written from it.
     let Some(log) = &mut state.log else { return false };
     match log.close() {
-        Ok(()) => log.verified_end_offset() == log.end_offset(),
+        Ok(()) => log.trusted_end_offset() == log.end_offset(),
         Err(error) => {
             tracing::error!(partition = %partition.name, %error, "cannot close a log cleanly");
             false

@@ -44,7 +44,7 @@ fn collect_entries(
         let offset = match name {
             HIGH_WATERMARK => state.replica.high_watermark(),
             // The next startup must validate the same suspect range as this one.
-            RECOVERY_POINT => log.recovery_point().min(log.verified_end_offset()),
+            RECOVERY_POINT => log.recovery_point().min(log.trusted_end_offset()),
             _ => log.recorded_start_offset(),
         };
         // A missing entry means zero.

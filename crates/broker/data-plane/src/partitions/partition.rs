@@ -320,7 +320,7 @@ impl PartitionState {
                     if !error.is_exhausted() && !log.is_dir_missing() {
                         self.fail();
                         return (RoleTransition::Stop, PartitionActions::from_effects(effects));
-                    } else if log.verified_end_offset() < log.end_offset() {
+                    } else if log.trusted_end_offset() < log.end_offset() {
                         // With a gap it must not join the ISR. The next assignment retries.
                         self.replica.go_offline();
                         return (RoleTransition::Stop, PartitionActions::from_effects(effects));

@@ -123,7 +123,7 @@ pub fn source_state(state: &PartitionState) -> Option<RepairSourceRead> {
     let confirmed_end = match state.replica.role() {
         ReplicaRole::Leader(_) => log.end_offset(),
         _ if state.is_unverified => Offset::ZERO,
-        _ => state.replica.high_watermark().min(log.verified_end_offset()),
+        _ => state.replica.high_watermark().min(log.trusted_end_offset()),
     };
     Some(RepairSourceRead {
         offsets: RepairRange::new(&(log.start_offset()..log.end_offset())),

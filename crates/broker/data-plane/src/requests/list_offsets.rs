@@ -173,7 +173,7 @@ fn replica_log_end(
         Err(error) => return Err(error),
     };
     let log = state.log.as_ref().ok_or(PartitionError::Offline)?;
-    let end = log.verified_end_offset();
+    let end = log.trusted_end_offset();
     let last = (end > log.start_offset()).then(|| Offset::new(end.get() - 1));
     Ok(ListedOffset {
         offset: Some(end),

@@ -431,9 +431,9 @@ fn open(load_options: &LoadOptions, job: &LoadJob) -> LoadedLog {
     let mut has_lost_records = false;
     let log = open_log(load_options, job).map(|(mut log, report)| {
         log_rebuilt_files(&job.partition, &mut log);
-        if log.verified_end_offset() < log.end_offset() {
+        if log.trusted_end_offset() < log.end_offset() {
             has_lost_records = true;
-            let (from, end) = (log.verified_end_offset(), log.end_offset());
+            let (from, end) = (log.trusted_end_offset(), log.end_offset());
             tracing::warn!(
                 partition = %job.partition, %from, %end,
                 "a log has a gap from compaction or a power failure, or records that may be of another log; as a \
@@ -457,7 +457,7 @@ fn open(load_options: &LoadOptions, job: &LoadJob) -> LoadedLog {
     }
     let (start, end) = log
         .as_ref()
-        .map_or((Offset::ZERO, Offset::ZERO), |log| (log.start_offset(), log.verified_end_offset()));
+        .map_or((Offset::ZERO, Offset::ZERO), |log| (log.start_offset(), log.trusted_end_offset()));
     let synced = if load_options.lost_power { job.opening.recovery_point } else { end };
     let high_watermark = job.high_watermark.min(synced).clamp(start, end);
     let short = log.as_ref().ok().filter(|log| is_short(load_options, job, log));

@@ -47,7 +47,7 @@ impl Log {
         if Some(epoch) <= self.intents.stored_epoch || start < self.manifest.contents.end() {
             return Ok(false);
         }
-        if start >= self.verified_end_offset() {
+        if start >= self.trusted_end_offset() {
             self.mark_overlooked();
             return self.truncate_suspect().map(|()| true);
         }

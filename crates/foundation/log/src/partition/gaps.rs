@@ -29,7 +29,7 @@ impl Log {
         self.manifest.contents.unexplained_start = start;
     }
 
-    /// Makes the records from `start` on [suspect](Self::verified_end_offset). The file that contradicts them may be the wrong
+    /// Makes the records from `start` on [suspect](Self::trusted_end_offset). The file that contradicts them may be the wrong
     /// one, so a truncation moves them to the trash.
     pub(super) fn suspect_from(&mut self, start: Offset, reason: &str) {
         self.suspect_start = Some(self.suspect_start.map_or(start, |it| it.min(start)));

@@ -290,7 +290,7 @@ impl Log {
                 break;
             }
         }
-        self.recovery_point = params.recovery_point.min(self.verified_end_offset());
+        self.recovery_point = params.recovery_point.min(self.trusted_end_offset());
         self.epochs.truncate_from_end(self.end_offset);
         Ok((report, rescanned))
     }

@@ -228,7 +228,7 @@ impl Log {
         self.scan_around_damage(|log| log.reload_producers(log.end_offset))
     }
 
-    /// Truncates to [`Log::verified_end_offset`], so that a follower fetches the suspect records
+    /// Truncates to [`Log::trusted_end_offset`], so that a follower fetches the suspect records
     /// again. A log with [older files](Log::has_older_files) is copied again as a whole.
     pub fn truncate_suspect(&mut self) -> Result<(), LogError> {
         let Some(from) = self.suspect_start.take() else { return Ok(()) };

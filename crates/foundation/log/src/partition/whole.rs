@@ -49,7 +49,7 @@ impl Trash {
                 let _ = log.release_preallocated();
                 (entry.topic_id, entry.bytes, entry.high_watermark) =
                     (log.topic_id, log.size_bytes(), high_watermark);
-                (entry.start, entry.end) = (log.start_offset, log.verified_end_offset());
+                (entry.start, entry.end) = (log.start_offset, log.trusted_end_offset());
                 (entry.epoch, entry.recovery_point) = (log.epoch_at(entry.end.plus(-1)), log.recovery_point);
                 entry.txn_index_bytes =
                     log.segments.iter().map(|it| it.txn_index_bytes(log.disk.as_ref(), &log.dir)).sum();

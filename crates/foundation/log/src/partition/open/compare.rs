@@ -232,7 +232,7 @@ impl Log {
         }
         self.suspect_start =
             self.suspect_start.map(|it| it.max(self.start_offset)).filter(|it| *it < self.end_offset);
-        self.recovery_point = self.recovery_point.min(self.verified_end_offset());
+        self.recovery_point = self.recovery_point.min(self.trusted_end_offset());
     }
 
     /// Whether `segment` is the one that is listed at `base`, under a lower name.

@@ -201,7 +201,7 @@ fn segment_that_compaction_emptied_is_no_gap_and_does_not_block_retention() {
     assert_eq!(log.segments[0].size, 0);
     disk.crash(Crash::Power);
     let mut log = reopen(&disk, 40, RecoveryParams::default());
-    assert_eq!((log.verified_end_offset().get(), read_all(&mut log, 0)), (31, vec![30]));
+    assert_eq!((log.trusted_end_offset().get(), read_all(&mut log, 0)), (31, vec![30]));
     let retention = RetentionLimits { age: None, bytes: Some(0) };
     log.delete_old_segments(&retention, Timestamp::new(0), log.end_offset(), &erase()).expect("no fault");
     assert_eq!(log.start_offset(), Offset::new(31));

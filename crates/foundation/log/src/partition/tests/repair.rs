@@ -154,11 +154,11 @@ fn suspect_gap_is_kept_by_a_leader_and_truncated_by_a_follower() {
         let mut log = reopen(&with_a_gap(true), 10_000, params);
         action(&mut log);
         assert_eq!(
-            (log.verified_end_offset().get(), log.end_offset().get()),
+            (log.trusted_end_offset().get(), log.end_offset().get()),
             (verified_end, end),
             "{params:?}"
         );
-        assert!(log.recovery_point() <= log.verified_end_offset(), "{params:?}");
+        assert!(log.recovery_point() <= log.trusted_end_offset(), "{params:?}");
     };
     let synced =
         |offset: i64| RecoveryParams { recovery_point: Offset::new(offset), ..RecoveryParams::default() };

@@ -47,7 +47,7 @@ fn a_segment_that_continues_a_closed_log_is_suspect() {
     let params = close(&mut log);
     copy_foreign(&disk, &path(40));
     let mut log = restart(&log, params);
-    assert_eq!(log.verified_end_offset()..log.end_offset(), range(40, 50));
+    assert_eq!(log.trusted_end_offset()..log.end_offset(), range(40, 50));
     assert!(log.reject_latest_epoch().expect("no fault"));
     assert_contains(&mut log, 0, 40);
 }
@@ -80,11 +80,11 @@ fn the_unsynced_segment_of_another_log_is_suspect_until_the_next_append() {
         copy_foreign(&disk, &path(0));
         for _ in 0..2 {
             log = restart(&log, params);
-            assert_eq!(log.verified_end_offset()..log.end_offset(), range(0, 10));
+            assert_eq!(log.trusted_end_offset()..log.end_offset(), range(0, 10));
             log.close().expect("no fault");
         }
         log.begin_epoch(LeaderEpoch::new(10));
         append(&mut log, 2, 10).expect("no fault");
-        assert_eq!(restart(&log, params).verified_end_offset().get(), 12);
+        assert_eq!(restart(&log, params).trusted_end_offset().get(), 12);
     }
 }
