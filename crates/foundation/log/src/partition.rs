@@ -38,6 +38,7 @@ mod read_check;
 mod replace;
 mod restore;
 mod retention;
+mod snapshots;
 mod temp_files;
 mod timestamps;
 mod transactions;

@@ -18,12 +18,11 @@
 mod compare;
 mod start;
 
-use std::io;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use disk::{DirEntry, Disk, OpenMode};
+use disk::Disk;
 use model::{LeaderEpoch, Offset, TopicId, is_planted};
 use records::batch::{BatchError, BatchRef};
 use removal::Proposal;
@@ -33,9 +32,7 @@ use crate::partition::read::FileSlice;
 use crate::partition::{Log, LogConfig, LogError, temp_files};
 use crate::prefixes::SyncedPrefix;
 use crate::producers::{PendingVerifications, ProducerStateManager};
-use crate::segment::{
-    BatchCursor, FileBatch, LOG_SUFFIX, LogSegment, SNAPSHOT_SUFFIX, file_name, parse_name,
-};
+use crate::segment::{BatchCursor, FileBatch, LOG_SUFFIX, LogSegment, file_name};
 use crate::summary::SummaryCheck;
 use crate::transactions::{self, TransactionIndex};
 use crate::trash::LogTrash;
@@ -535,68 +532,4 @@ impl Log {
         self.remove_snapshots(|snapshot, log_end| snapshot > log_end)?;
         Ok(RecoveryReport { path, position: u64::from(position), bytes, reason, is_torn })
     }
-
-    /// Removes all producer snapshots except the newest and those at segment boundaries. A snapshot above the
-    /// log end offset must be removed, or it would be used, with wrong contents, once the log grows past it.
-    fn remove_stale_snapshots(&mut self, entries: &[DirEntry]) -> Result<(), LogError> {
-        let mut newest = true;
-        for name in entries.iter().rev() {
-            let Some(offset) = parse_name(&name.name, SNAPSHOT_SUFFIX) else { continue };
-            let is_base = self.segments[self.segment_index(offset)].base_offset == offset;
-            if offset <= self.end_offset && (is_base || newest) {
-                newest = false;
-                continue;
-            }
-            let path = self.dir.join(&name.name);
-            match self.disk.remove_file(&path) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    return Err(LogError::io("remove", &path)(error));
-                }
-                _ => {}
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes a snapshot of the current producer state, named after `offset`, the offset of the next batch.
-    pub(super) fn write_producer_snapshot(&mut self, offset: Offset) -> Result<(), LogError> {
-        self.write_snapshot(offset, &self.producers.encode())
-    }
-
-    pub(super) fn write_snapshot(&mut self, offset: Offset, bytes: &[u8]) -> Result<(), LogError> {
-        let path = self.dir.join(file_name(offset, SNAPSHOT_SUFFIX));
-        self.poison_unless_temporary(
-            |log| {
-                let file = log.disk.open(&path, OpenMode::ReadWrite)?;
-                let written = file.truncate(0).and_then(|()| file.write_at(bytes, 0));
-                // A partial snapshot is useless.
-                written.inspect_err(|_| drop(log.disk.remove_file(&path)))
-            },
-            "write a producer snapshot of",
-        )
-    }
-
-    /// Removes the producer snapshots selected by `should_remove`, which gets the snapshot's offset and the
-    /// log end offset.
-    pub(super) fn remove_snapshots(
-        &mut self,
-        should_remove: impl Fn(Offset, Offset) -> bool,
-    ) -> Result<(), LogError> {
-        for snapshot in
-            self.snapshots()?.into_iter().filter(|&snapshot| should_remove(snapshot, self.end_offset))
-        {
-            let path = self.dir.join(file_name(snapshot, SNAPSHOT_SUFFIX));
-            self.disk.remove_file(&path).map_err(LogError::io("remove", &path))?;
-        }
-        Ok(())
-    }
-
-    pub(super) fn snapshots(&self) -> Result<Vec<Offset>, LogError> {
-        list_snapshots(self.disk.as_ref(), &self.dir).map_err(LogError::io("list", &self.dir))
-    }
-}
-
-fn list_snapshots(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<Offset>> {
-    let entries = disk.list(dir)?;
-    Ok(entries.iter().filter_map(|entry| parse_name(&entry.name, SNAPSHOT_SUFFIX)).collect())
 }
