@@ -86,8 +86,8 @@ impl Log {
 
     /// Returns the total size of the segments that start at or after `from`.
     pub fn bytes_from(&self, from: Offset) -> u64 {
-        let segments = self.segments.iter().filter(|segment| segment.base_offset >= from);
-        segments.map(|segment| u64::from(segment.size)).sum()
+        let first = self.segments.partition_point(|segment| segment.base_offset < from);
+        (first..self.segments.len()).map(|index| self.batch_bytes(index)).sum()
     }
 
     /// Rolls the active segment if its newest record is older than `age`. Otherwise an idle log would never

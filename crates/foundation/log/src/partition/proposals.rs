@@ -75,7 +75,7 @@ impl Log {
                     .disposal()
             } else {
                 let (newest, bytes) = self.measure_below(index, end, retained_from)?;
-                bytes_after -= bytes;
+                bytes_after = bytes_after.saturating_sub(bytes);
                 let offset = self.segments[index].base_offset.max(self.start_offset);
                 let (arrived, epoch) = (self.arrivals.before(end), self.epoch_at(offset));
                 let records = Records { newest, arrived, offset, epoch, bytes, bytes_after };
@@ -99,7 +99,7 @@ impl Log {
         retained_from: Option<Timestamp>,
     ) -> Result<(Timestamp, u64), LogError> {
         self.load_indexes(index)?;
-        let whole = (self.largest_timestamp(index)?, u64::from(self.segments[index].size));
+        let whole = (self.largest_timestamp(index)?, self.batch_bytes(index));
         if end == self.segment_end(index) {
             return Ok(whole);
         }

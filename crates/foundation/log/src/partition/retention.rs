@@ -5,6 +5,7 @@ use removal::{RetentionLimits, is_older};
 
 use crate::error::LogError;
 use crate::partition::Log;
+use crate::partition::listing::ignore_temporary;
 use crate::segment::{SNAPSHOT_SUFFIX, file_name};
 use crate::trash::Disposal;
 use crate::trash::remove::{self, Clearance};
@@ -27,6 +28,10 @@ impl Log {
         self.prepare_write()?;
         self.record_outcomes();
         if disposal.reason().is_some() && !self.is_leading_gap(start) {
+            if self.recovery_point < start {
+                // Recovery skips the records below the log start offset, so a restore would return torn ones unchecked.
+                ignore_temporary(self.flush())?;
+            }
             let uncommitted = self.uncommitted_across(start);
             let recorded =
                 self.trash.record_start(&self.removed(self.start_offset, start, uncommitted), disposal);
@@ -41,7 +46,7 @@ impl Log {
         let lacks_marker = self.has_deleted_unknown_marker();
         self.delete_leading_segments()?;
         if lacks_marker {
-            super::listing::ignore_temporary(self.forget_deleted_transactions())?;
+            ignore_temporary(self.forget_deleted_transactions())?;
         }
         Ok(())
     }
@@ -88,7 +93,7 @@ impl Log {
         high_watermark: Offset,
     ) -> Result<Offset, LogError> {
         let mut start = self.start_offset;
-        let mut size = self.size_bytes();
+        let mut size = self.bytes_from(Offset::ZERO);
         for index in 0..self.segments.len() {
             self.load_indexes(index)?;
             let segment = &self.segments[index];
@@ -100,12 +105,11 @@ impl Log {
             if segment.size == 0 || end > high_watermark {
                 break;
             }
-            let too_large =
-                retention.bytes.is_some_and(|bytes| size.saturating_sub(u64::from(segment.size)) >= bytes);
+            size = size.saturating_sub(self.batch_bytes(index));
+            let too_large = retention.bytes.is_some_and(|bytes| size >= bytes);
             if !too_large && !self.is_expired(index, retention, now)? {
                 break;
             }
-            size -= u64::from(segment.size);
             start = end;
         }
         Ok(start)

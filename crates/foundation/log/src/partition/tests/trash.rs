@@ -4,6 +4,7 @@ mod compaction;
 mod concurrency;
 mod foreign;
 mod gaps;
+mod grown;
 mod space;
 mod transactions;
 mod verification;

@@ -243,3 +243,19 @@ fn deleting_only_a_leading_gap_creates_no_entry() {
         assert_eq!((log.start_offset().get(), trash.has(|_| true)), (start, has_entry));
     }
 }
+
+#[test]
+fn unsynced_records_in_the_trash_survive_a_power_loss() {
+    for start in [3, 4, 6] {
+        let disk = MemDisk::new();
+        let (mut log, _) = super::log_with_trash(&disk, 150);
+        disk.sync_dir(Path::new("/")).expect("no fault");
+        (0..6).for_each(|_| append(&mut log, 1, 0).expect("no fault"));
+        delete_below(&mut log, &[start]);
+        log.delete_segments_below_start().expect("no fault");
+        disk.crash(Crash::Power);
+        let (mut log, _) = open_at(&disk, start).expect("no fault");
+        log.restore_start(Offset::ZERO).expect("no fault");
+        assert_eq!((log.start_offset(), log.size_bytes()), (Offset::ZERO, 6 * 69), "below {start}");
+    }
+}

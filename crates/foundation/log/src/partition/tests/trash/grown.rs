@@ -1,0 +1,27 @@
+//! Tests that bytes which a fault adds to a segment file remove no records.
+
+use std::sync::Arc;
+
+use disk::MemDisk;
+use model::{Offset, Timestamp};
+
+use super::{log_with_trash, path, write};
+use crate::partition::tests::{DIR, append, options};
+use crate::partition::{Log, RecoveryParams, RetentionLimits};
+
+#[test]
+fn a_segment_file_that_has_grown_does_not_count_toward_size_retention() {
+    let disk = MemDisk::new();
+    let (mut log, _) = log_with_trash(&disk, 150);
+    (0..6).for_each(|_| append(&mut log, 1, 0).expect("no fault"));
+    log.close().expect("no fault");
+    write(&disk, &path(2, ".log"), &[0; 5_000], 138);
+    let end = Offset::new(6);
+    let params = RecoveryParams { recovery_point: end, clean_shutdown: true, ..Default::default() };
+    let (mut log, _) = Log::open(Arc::new(disk), DIR.into(), options(150), params).expect("no fault");
+    for (bytes, expected) in [(2_000, 0), (276, 2), (138, 4)] {
+        let limits = RetentionLimits { age: None, bytes: Some(bytes) };
+        let start = log.start_after_retention(&limits, Timestamp::new(0), end).expect("no fault");
+        assert_eq!(start.get(), expected, "retention.bytes={bytes}");
+    }
+}
