@@ -69,6 +69,36 @@ fn the_local_copy_of_a_doubted_upload_is_evicted_after_deleted_records() {
 }
 
 #[test]
+fn a_stop_is_unclean_if_the_recovery_points_cannot_be_written() {
+    for is_full in [false, true] {
+        run(async {
+            let disk = disk();
+            write_expired_record(&disk);
+            let mut harness = Harness::open(&disk, false).await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
+            let plane = &harness.data.plane;
+            assert!(super::close(&plane.partitions()[0]));
+            disk.set_capacity(is_full.then(|| disk.used_bytes()));
+            assert!(super::close(&plane.partitions()[0]), "the log itself needs no more space");
+            assert_eq!(super::close_all(plane, 1).await, !is_full);
+        });
+    }
+}
+
+#[test]
+fn the_compression_of_a_file_is_in_doubt_without_agreed_settings() {
+    for (file, expected) in [("", false), ("compression.type=uncompressed", true)] {
+        run(async {
+            let mut harness = Harness::open_configured(&disk(), file).await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
+            let (plane, partition) = (&harness.data.plane, harness.data.plane.partitions().remove(0));
+            let settings = partition.peek().settings.clone();
+            assert_eq!(plane.retention(partition.key, &settings).is_compression_in_doubt, expected);
+        });
+    }
+}
+
+#[test]
 fn hold_ends_when_its_file_is_removed_but_not_when_its_disk_vanishes() {
     run(async {
         let disk = disk();
