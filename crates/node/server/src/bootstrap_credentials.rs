@@ -112,7 +112,7 @@ impl BootstrapCredentials {
     }
 }
 
-fn is_bootstrapped(versioned: &VersionedImage) -> bool {
+pub(crate) fn is_bootstrapped(versioned: &VersionedImage) -> bool {
     versioned.image.features().next().is_some()
 }
 

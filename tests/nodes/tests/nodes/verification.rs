@@ -310,3 +310,17 @@ fn a_broker_is_not_safe_to_stop_while_all_other_replicas_are_damaged() {
         assert!(matches!(&facts.damaged_partitions[..], [it] if it.brokers.len() == 2));
     });
 }
+
+#[test]
+fn a_damaged_bootstrap_file_does_not_stop_a_controller_that_has_metadata() {
+    run(async {
+        let (mut cluster, _) = start(&[2, 3], "").await;
+        cluster.stop(1).await;
+        disk::write_atomically(cluster.disk(1), Path::new("/data/bootstrap.checkpoint"), &[7; 100])
+            .expect("no fault");
+        cluster.boot(1).await;
+        cluster.ready(1).await;
+        create_on(&cluster.client(1).await, "later", &[2, 3], &[]).await;
+        wait_for_isr(&cluster.client(2).await, "later", "2 [2, 3]").await;
+    });
+}

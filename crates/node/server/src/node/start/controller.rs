@@ -6,9 +6,10 @@ use cluster_link::{ControllerLocation, ControllerLocator, PublishedMetadata, Que
 use controller_runtime::{ControllerLoop, ControllerLoopConfig, ControllerOptions};
 use locks::watch;
 use quorum::{Quorum, QuorumStatus};
+use record_schemas::metadata::MetadataRecord;
 use tokio::sync::mpsc;
 
-use crate::bootstrap_credentials::BootstrapCredentials;
+use crate::bootstrap_credentials::{BootstrapCredentials, is_bootstrapped};
 use crate::context::{ControllerComponents, NodeContext};
 use crate::node::start::{NodeStartup, PendingQuorum};
 use crate::node::{StartError, setup};
@@ -22,8 +23,7 @@ impl NodeStartup {
         requests: mpsc::Receiver<QueuedControllerRequest>,
         pending: &PendingQuorum,
     ) -> Result<ControllerComponents, StartError> {
-        let bootstrap =
-            quorum::format::read_bootstrap(self.options.disk.as_ref(), &self.config.metadata_log_dir)?;
+        let bootstrap = self.read_bootstrap(&quorum, published)?;
         let config = &self.config;
         let records = bootstrap.as_deref().unwrap_or_default();
         let first_users = BootstrapCredentials::read(&quorum, published, records, &config.security);
@@ -53,6 +53,21 @@ impl NodeStartup {
             address,
             bootstrap_credentials: first_users,
         })
+    }
+
+    /// Reads the bootstrap records. A controller that already has metadata does not need them.
+    fn read_bootstrap(
+        &self,
+        quorum: &Quorum,
+        published: &PublishedMetadata,
+    ) -> Result<Option<Vec<MetadataRecord>>, StartError> {
+        match quorum::format::read_bootstrap(self.options.disk.as_ref(), &self.config.metadata_log_dir) {
+            Err(error) if has_metadata(quorum, published) => {
+                tracing::warn!(%error, "cannot read the bootstrap records; the metadata log already has them");
+                Ok(None)
+            }
+            read => Ok(read?),
+        }
     }
 
     /// Returns the settings for a controller's decisions.
@@ -130,4 +145,11 @@ impl NodeStartup {
         let (link, quorum) = (context.controllers.with_own_connection(), controller.quorum.clone());
         self.tasks.spawn("the voter updater", voting::run(description, link, quorum, self.stop.clone()));
     }
+}
+
+/// Whether the snapshot or the log of this controller has a metadata record.
+fn has_metadata(quorum: &Quorum, published: &PublishedMetadata) -> bool {
+    let (versioned, mut has_record) = (published.get(), false);
+    is_bootstrapped(&versioned)
+        || (quorum.replay_log(versioned.end_offset, |_| has_record = true).is_ok() && has_record)
 }
