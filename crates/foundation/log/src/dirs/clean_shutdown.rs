@@ -21,25 +21,30 @@ pub(super) const MARKER: &str = ".kafka_cleanshutdown";
 const BYTES_MAX: u64 = 4 << 10;
 const CHECKSUM_FIELD: &str = "kastleRecoveryPointsCrc";
 
-/// Returns `None` if `dir` has no marker, and otherwise the broker epoch in the marker, if it has one.
-pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Option<BrokerEpoch>>> {
+/// The contents of a marker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Marker {
+    /// The broker epoch, if it has one.
+    pub epoch: Option<BrokerEpoch>,
+    /// Whether it was written for the recovery points that the directory has now. `None` if it has no checksum.
+    pub is_current: Option<bool>,
+}
+
+/// Returns the marker in `dir`, if there is one.
+pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Marker>> {
     let path = dir.join(MARKER);
     if !disk.exists(&path)? {
         return Ok(None);
     }
-    match disk::read_file(disk, &path, BYTES_MAX) {
-        Ok(bytes) => Ok(Some(parse_epoch(&String::from_utf8_lossy(&bytes)))),
+    let bytes = match disk::read_file(disk, &path, BYTES_MAX) {
         // The marker counts even if its contents are invalid.
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(Some(None)),
-        Err(error) => Err(error),
-    }
-}
-
-/// Whether the marker in `dir` was written for other recovery points than the directory has now.
-pub fn is_outdated(disk: &dyn Disk, dir: &Path) -> bool {
-    let bytes = disk::read_file(disk, &dir.join(MARKER), BYTES_MAX).unwrap_or_default();
-    parse_number(&String::from_utf8_lossy(&bytes), CHECKSUM_FIELD)
-        .is_some_and(|stored| recovery_points_crc(disk, dir).ok().map(i64::from) != Some(stored))
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => return Ok(Some(Marker::default())),
+        read => read?,
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    let is_current = parse_number(&text, CHECKSUM_FIELD)
+        .map(|stored| recovery_points_crc(disk, dir).ok().map(i64::from) == Some(stored));
+    Ok(Some(Marker { epoch: parse_epoch(&text), is_current }))
 }
 
 /// Durably removes the marker. Call this before opening any log.
@@ -86,7 +91,7 @@ mod tests {
 
     use model::BrokerEpoch;
 
-    use super::{parse_epoch, read, remove, write};
+    use super::{Marker, parse_epoch, read, remove, write};
     use disk::Disk;
     use disk::{Corruption, MemDisk};
 
@@ -96,7 +101,8 @@ mod tests {
         disk.create_dir_all(dir).expect("a new directory");
         assert_eq!(read(&disk, dir).expect("readable"), None);
         write(&disk, dir, Some(BrokerEpoch::new(12))).expect("enough disk space");
-        assert_eq!(read(&disk, dir).expect("readable"), Some(Some(BrokerEpoch::new(12))));
+        let marker = Marker { epoch: Some(BrokerEpoch::new(12)), is_current: Some(true) };
+        assert_eq!(read(&disk, dir).expect("readable"), Some(marker));
         remove(&disk, dir).expect("removable");
         assert_eq!(read(&disk, dir).expect("readable"), None);
     }
@@ -110,7 +116,7 @@ mod tests {
         for corruption in Corruption::all(*len) {
             let corrupted = disk.deep_copy();
             corruption.apply(&corrupted, path);
-            let epoch = read(&corrupted, dir).expect("readable").expect("it exists");
+            let epoch = read(&corrupted, dir).expect("readable").expect("it exists").epoch;
             // The controller treats an epoch that it does not know like a missing one.
             let is_valid = epoch.is_none_or(|epoch| epoch == BrokerEpoch::new(1_234));
             assert!(is_valid || matches!(corruption, Corruption::Flip(..)), "{corruption:?}: {epoch:?}");

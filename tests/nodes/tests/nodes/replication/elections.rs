@@ -474,6 +474,15 @@ fn longest_log_is_elected_after_all_replicas_lost_power() {
 
 #[test]
 fn a_backup_that_is_copied_over_a_cleanly_stopped_broker_does_not_lead() {
+    check_backup_with_marker(str::to_owned);
+}
+
+#[test]
+fn a_backup_under_the_shutdown_marker_of_an_earlier_release_does_not_lead() {
+    check_backup_with_marker(|text| text.rsplit_once(',').expect("the checksum is last").0.to_owned() + "}");
+}
+
+fn check_backup_with_marker(edit: fn(&str) -> String) {
     run(async {
         let mut cluster = Cluster::start_with(1, 4).await;
         let client = cluster.client(1).await;
@@ -488,7 +497,8 @@ fn a_backup_that_is_copied_over_a_cleanly_stopped_broker_does_not_lead() {
         }
         let marker = Path::new("/data/.kafka_cleanshutdown");
         let current = disk::read_file(cluster.disk(2), marker, 1_000).expect("it exists");
-        disk::write_atomically(&backup, marker, &current).expect("no fault");
+        let edited = edit(&String::from_utf8_lossy(&current));
+        disk::write_atomically(&backup, marker, edited.as_bytes()).expect("no fault");
         cluster.replace_disk(2, backup);
         start(&mut cluster, &[2, 3, 4]).await;
         check(&cluster, &client, "3 [2, 3, 4]", "@0 a @1 b hw=2").await;

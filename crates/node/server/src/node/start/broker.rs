@@ -90,7 +90,7 @@ impl NodeStartup {
                 inventory = inventory.with_damage(epoch, &damaged.iter().collect::<Vec<_>>());
             }
         }
-        lifecycle.set_inventory(inventory.with_unclean_stop(!markers.clean));
+        lifecycle.set_inventory(inventory.with_unclean_stop(!markers.has_current_logs));
         lifecycle.stay_fenced_until(self.node_clock.may_stamp().clone());
         let seed = self.rng.u64(..);
         let peers = self.peers("coordinates-groups");

@@ -31,6 +31,8 @@ const HEADROOM_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct ShutdownState {
     /// Whether every log was closed.
     pub clean: bool,
+    /// Whether the markers also show that no backup has replaced the logs since. Those of earlier releases cannot.
+    pub has_current_logs: bool,
     /// The previous broker epoch, if no data was lost.
     pub epoch: Option<BrokerEpoch>,
 }
@@ -78,16 +80,18 @@ impl NodeStartup {
         for (dir, error) in std::mem::take(&mut self.identity.offline) {
             self.exclude_dir(&dir, error.into())?;
         }
-        let mut markers = ShutdownState { clean: true, epoch: None };
+        let mut markers = ShutdownState { clean: true, has_current_logs: true, epoch: None };
         let mut epochs = Vec::new();
         for dir in self.config.log_dirs.clone() {
             match take_marker(self.options.disk.as_ref(), &dir) {
                 Ok(found) => {
                     markers.clean &= found.is_some();
+                    markers.has_current_logs &= found.is_some_and(|it| it.is_current == Some(true));
                     let (disk, boot) = (self.options.disk.clone(), self.options.boot.clone());
-                    epochs.push(
-                        found.unwrap_or_else(|| RunningMarker::new(disk, vec![dir], boot).last_epoch()),
-                    );
+                    epochs.push(match found {
+                        Some(marker) => marker.epoch,
+                        None => RunningMarker::new(disk, vec![dir], boot).last_epoch(),
+                    });
                 }
                 Err(source) => self.exclude_dir(&dir, StartError::Marker { dir: dir.clone(), source })?,
             }
@@ -200,9 +204,9 @@ impl NodeStartup {
 }
 
 /// Reads and permanently removes the clean shutdown marker in `dir`.
-fn take_marker(disk: &dyn Disk, dir: &Path) -> std::io::Result<Option<Option<BrokerEpoch>>> {
+fn take_marker(disk: &dyn Disk, dir: &Path) -> std::io::Result<Option<clean_shutdown::Marker>> {
     let mut found = clean_shutdown::read(disk, dir)?;
-    if clean_shutdown::is_outdated(disk, dir) {
+    if found.is_some_and(|it| it.is_current == Some(false)) {
         tracing::warn!(dir = %dir.display(), "the recovery points have changed since the shutdown, as after a restore from a backup; treating it as unclean");
         found = None;
     }

@@ -114,7 +114,7 @@ impl NodeStartup {
             return false;
         }
         let stopped =
-            config.log_dirs.iter().filter_map(|dir| clean_shutdown::read(disk.as_ref(), dir).ok()??);
+            config.log_dirs.iter().filter_map(|dir| clean_shutdown::read(disk.as_ref(), dir).ok()??.epoch);
         let killed = RunningMarker::new(disk.clone(), config.log_dirs.clone(), self.options.boot.clone());
         let Some(epoch) = stopped.chain(killed.last_epoch()).max() else { return false };
         // A recovery has taken the partitions into account.
