@@ -19,7 +19,8 @@ use replica::repair::{DamagedSegment, OffsetSet, RepairMethod, RepairPlan, range
 use tokio::time::Instant;
 
 use self::attempt::AttemptError;
-use self::local::{LocalReplica, LocalSegment};
+pub(crate) use self::local::LocalReplica;
+use self::local::LocalSegment;
 pub use self::loss::LossPlan;
 use self::sources::Sources;
 use crate::partitions::partition::PartitionKey;

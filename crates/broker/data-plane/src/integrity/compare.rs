@@ -19,6 +19,7 @@ use crate::integrity::segments::{segment_offsets, verify};
 use crate::partitions::integrity::WHOLE_LOG;
 use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
+use crate::repair::LocalReplica;
 
 /// The peer may read two segments.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -99,17 +100,10 @@ async fn store_difference(
     partition: &Arc<Partition>,
     difference: Option<(NodeId, Range<Offset>)>,
 ) {
-    let (shared, partition) = (plane.clone(), partition.clone());
-    let store = move || {
-        let mut state = partition.peek();
-        if let Some(log) = state.log.as_mut().filter(|_| !shared.stop.is_cancelled())
-            && let Err(error) = log.store_difference(difference)
-        {
-            tracing::warn!(partition = %partition.name, %error, "cannot store the result of a comparison of replicas");
-        }
-        state.fail_if_poisoned();
-    };
-    plane.options.blocking.run(store).await;
+    let local = LocalReplica { plane: plane.clone(), partition: partition.clone() };
+    if let Err(error) = local.store(|log| log.store_difference(difference)).await {
+        tracing::warn!(partition = %partition.name, %error, "cannot store the result of a comparison of replicas");
+    }
 }
 
 /// Returns the replica that is known to differ in records that this one still has.

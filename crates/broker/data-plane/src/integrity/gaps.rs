@@ -22,6 +22,7 @@ use crate::integrity::live_keys::LiveKeys;
 use crate::integrity::peer_fetch::{READ_BYTES, fetch};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
+use crate::repair::LocalReplica;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The wait for an unavailable replica, if another one agrees with a gap that has no sign of compaction.
@@ -132,18 +133,10 @@ pub(super) async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &A
         }
         return;
     };
-    let (shared, partition) = (plane.clone(), partition.clone());
-    let record = move || {
-        let mut state = partition.write();
-        if let Some(log) = state.log.as_mut().filter(|_| !shared.stop.is_cancelled())
-            && let Err(error) = log.record_missing_start(first_batch)
-        {
-            tracing::warn!(partition = %partition.name, %error, "cannot record the missing oldest segments of a log as damage");
-        }
-        shared.observe_damage(&partition, &mut state);
-        state.fail_if_poisoned();
-    };
-    plane.options.blocking.run(record).await;
+    let local = LocalReplica { plane: plane.clone(), partition: partition.clone() };
+    if let Err(error) = local.store(move |log| log.record_missing_start(first_batch)).await {
+        tracing::warn!(partition = %partition.name, %error, "cannot record the missing oldest segments of a log as damage");
+    }
 }
 
 /// Reads the start of `gap`. Kafka and release 0.4 report no offsets, so further reads find the part of it that they have.

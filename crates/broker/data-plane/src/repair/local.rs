@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use log::Log;
 use log::integrity::{DamageCause, VerifyOptions};
+use log::{Log, LogError};
 use model::{ErrorCode, Offset};
 use private_rpc::operations::{Rejection, RepairRange, RepairSourceRead};
 use replica::ReplicaRole;
@@ -52,6 +52,17 @@ impl LocalReplica {
         state.fail_if_poisoned();
         self.plane.observe_damage(&self.partition, &mut state);
         Some(result)
+    }
+
+    /// Stores a finding in the log, unless the broker is stopping or the log is offline.
+    pub async fn store(
+        &self,
+        change: impl FnOnce(&mut Log) -> Result<(), LogError> + Send + 'static,
+    ) -> Result<(), LogError> {
+        let stored = self.blocking(|local| {
+            local.change_log(|log| if local.plane.stop.is_cancelled() { Ok(()) } else { change(log) })
+        });
+        stored.await.unwrap_or(Ok(()))
     }
 
     /// Returns the first segment with damage from `from` on. Removes the damage that has ended from the status.

@@ -3,9 +3,10 @@
 //! Such a manifest may have been copied from another folder. Its successor names this partition and is trusted, so the
 //! check precedes the leader's first write.
 
+use futures_util::{StreamExt, stream};
 use tiering::{Listing, Manifest, RemoteRetention, RemoteSegment};
 
-use super::{ManifestWriter, TieringError};
+use super::{INSPECTIONS_MAX, ManifestWriter, TieringError};
 use crate::maintenance::remote::trash::TrashRules;
 
 impl ManifestWriter<'_> {
@@ -21,8 +22,10 @@ impl ManifestWriter<'_> {
         let end = manifest.end().unwrap_or(manifest.start());
         let unlisted: Vec<_> = listing.unnamed(manifest).filter(|it| it.base < end).collect();
         let previous = self.previous_own_manifest(listing).await?.unwrap_or_default();
-        for id in unlisted {
-            let Some(segment) = self.unless_lost(self.inspect_unlisted(id).await).await? else { continue };
+        let reads = stream::iter(unlisted.clone()).map(|id| self.inspect_unlisted(id));
+        let results: Vec<_> = reads.buffered(INSPECTIONS_MAX).collect().await;
+        for (id, result) in unlisted.into_iter().zip(results) {
+            let Some(segment) = self.unless_lost(result).await? else { continue };
             let is_dropped =
                 id.base < manifest.start() && retention.retains(&segment, evidence.time.confirmed);
             let was_served = previous.segments().iter().any(|it| it.id == id);
