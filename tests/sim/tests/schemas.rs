@@ -22,7 +22,7 @@ fn an_acknowledged_id_keeps_its_meaning_and_resolves_on_every_broker() {
 #[test]
 #[ignore = "needs an optimized build; run `cargo sim-test`"]
 fn bugs_of_the_schema_registry_are_caught() {
-    for result in test_mutants(&REGISTRY_MUTANTS, &campaign(40), |_| ()) {
+    for result in test_mutants(&REGISTRY_MUTANTS, &campaign(200), |_| ()) {
         let violations = result.detected_by.map(|it| it.violations).unwrap_or_default();
         assert!(violations.iter().any(|it| it.contains("schemas: ")), "{:?}: {violations:?}", result.mutant);
     }
