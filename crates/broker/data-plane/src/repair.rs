@@ -19,8 +19,7 @@ use replica::repair::{DamagedSegment, OffsetSet, RepairMethod, RepairPlan, range
 use tokio::time::Instant;
 
 use self::attempt::AttemptError;
-pub(crate) use self::local::LocalReplica;
-use self::local::LocalSegment;
+use self::local::{LocalReplica, LocalSegment};
 pub use self::loss::LossPlan;
 use self::sources::Sources;
 use crate::partitions::partition::PartitionKey;

@@ -19,7 +19,6 @@ use crate::integrity::segments::{segment_offsets, verify};
 use crate::partitions::integrity::WHOLE_LOG;
 use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
-use crate::repair::LocalReplica;
 
 /// The peer may read two segments.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -100,8 +99,7 @@ async fn store_difference(
     partition: &Arc<Partition>,
     difference: Option<(NodeId, Range<Offset>)>,
 ) {
-    let local = LocalReplica { plane: plane.clone(), partition: partition.clone() };
-    if let Err(error) = local.store(|log| log.store_difference(difference)).await {
+    if let Err(error) = plane.store_finding(partition, |log| log.store_difference(difference)).await {
         tracing::warn!(partition = %partition.name, %error, "cannot store the result of a comparison of replicas");
     }
 }

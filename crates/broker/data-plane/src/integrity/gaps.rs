@@ -22,7 +22,6 @@ use crate::integrity::live_keys::LiveKeys;
 use crate::integrity::peer_fetch::{READ_BYTES, fetch};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
-use crate::repair::LocalReplica;
 
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The wait for an unavailable replica, if another one agrees with a gap that has no sign of compaction.
@@ -133,8 +132,8 @@ pub(super) async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &A
         }
         return;
     };
-    let local = LocalReplica { plane: plane.clone(), partition: partition.clone() };
-    if let Err(error) = local.store(move |log| log.record_missing_start(first_batch)).await {
+    if let Err(error) = plane.store_finding(partition, move |log| log.record_missing_start(first_batch)).await
+    {
         tracing::warn!(partition = %partition.name, %error, "cannot record the missing oldest segments of a log as damage");
     }
 }

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use apply_plan::role::RolePlan;
@@ -25,6 +26,29 @@ pub const CHECKED_BYTES_MAX: usize = 16 << 20;
 const GAP_READ_WAIT: Duration = Duration::from_secs(10);
 
 impl PlaneState {
+    /// Changes a log under its lock, and reports the resulting damage. Returns `None` if it is offline.
+    pub fn change_log<T>(&self, partition: &Partition, change: impl FnOnce(&mut Log) -> T) -> Option<T> {
+        let mut state = partition.write();
+        let result = change(state.log.as_mut()?);
+        state.used_at = Some(self.options.clock.now());
+        state.fail_if_poisoned();
+        self.observe_damage(partition, &mut state);
+        Some(result)
+    }
+
+    /// Stores a finding in a log on a blocking thread, unless the broker is stopping or the log is offline.
+    pub async fn store_finding(
+        self: &Arc<Self>,
+        partition: &Arc<Partition>,
+        store: impl FnOnce(&mut Log) -> Result<(), LogError> + Send + 'static,
+    ) -> Result<(), LogError> {
+        let (plane, partition) = (self.clone(), partition.clone());
+        let change = move || {
+            plane.change_log(&partition, |log| if plane.stop.is_cancelled() { Ok(()) } else { store(log) })
+        };
+        self.options.blocking.run(change).await.unwrap_or(Ok(()))
+    }
+
     /// Logs and reports a change of a log's damage. Call it under the lock, after anything that may have caused one.
     pub fn observe_damage(&self, partition: &Partition, state: &mut PartitionState) {
         let Some(log) = &state.log else { return };

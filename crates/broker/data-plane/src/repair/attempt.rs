@@ -61,7 +61,9 @@ pub async fn run(
 impl Attempt<'_> {
     async fn replace(&mut self, sources: &mut Sources, damage: OffsetSet) -> Result<(), AttemptError> {
         let (local, plan, at) = (self.local, self.plan.clone(), damage.ranges()[0].start);
-        let begun = local.blocking(move |local| local.change_log(|log| begin(log, at, &plan))).await;
+        let begun = local
+            .blocking(move |local| local.plane.change_log(&local.partition, |log| begin(log, at, &plan)))
+            .await;
         let repair = begun.ok_or(AttemptError::Stale)?.map_err(|it| self.classify(it))?;
         let (size, mut written) = (repair.size_bytes(), 0);
         self.repair = Some(repair);
@@ -86,8 +88,11 @@ impl Attempt<'_> {
         // `kastle doctor` does not report this cause, and so does not advise a restore.
         let reason = Reason::new(TrashCause::Replaced, "a repair replaced the damaged files");
         let disposal = Proposal::Other { is_empty: false, reason: &reason }.disposal();
-        let finished =
-            local.blocking(move |local| local.change_log(|log| log.finish_repair(*repair, &disposal))).await;
+        let finished = local
+            .blocking(move |local| {
+                local.plane.change_log(&local.partition, |log| log.finish_repair(*repair, &disposal))
+            })
+            .await;
         finished.ok_or(AttemptError::Stale)?.map_err(|it| self.classify(it))?;
         let (node, partition) = (local.plane.options.node, &local.partition.name);
         if let RepairMethod::Loss { skipped, adopted } = &self.plan.method {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use log::integrity::{DamageCause, VerifyOptions};
-use log::{Log, LogError};
+
 use model::{ErrorCode, Offset};
 use private_rpc::operations::{Rejection, RepairRange, RepairSourceRead};
 use replica::ReplicaRole;
@@ -42,27 +42,6 @@ impl LocalReplica {
     pub async fn blocking<T: Send + 'static>(&self, work: impl FnOnce(&Self) -> T + Send + 'static) -> T {
         let this = self.clone();
         self.plane.options.blocking.run(move || work(&this)).await
-    }
-
-    /// Changes the log under its lock, and reports the resulting damage. Returns `None` if it is offline.
-    pub fn change_log<T>(&self, change: impl FnOnce(&mut Log) -> T) -> Option<T> {
-        let mut state = self.partition.write();
-        let result = change(state.log.as_mut()?);
-        state.used_at = Some(self.plane.options.clock.now());
-        state.fail_if_poisoned();
-        self.plane.observe_damage(&self.partition, &mut state);
-        Some(result)
-    }
-
-    /// Stores a finding in the log, unless the broker is stopping or the log is offline.
-    pub async fn store(
-        &self,
-        change: impl FnOnce(&mut Log) -> Result<(), LogError> + Send + 'static,
-    ) -> Result<(), LogError> {
-        let stored = self.blocking(|local| {
-            local.change_log(|log| if local.plane.stop.is_cancelled() { Ok(()) } else { change(log) })
-        });
-        stored.await.unwrap_or(Ok(()))
     }
 
     /// Returns the first segment with damage from `from` on. Removes the damage that has ended from the status.
