@@ -17,6 +17,7 @@
 mod announce;
 mod append;
 mod arrivals;
+mod batch_bytes;
 mod closed;
 mod compact;
 mod compacted_end;

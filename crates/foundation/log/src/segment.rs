@@ -71,6 +71,8 @@ pub struct LogSegment {
     pub is_time_index_verified: bool,
     /// Whether the indexes of a closed, unverified segment were rebuilt from batches that may be damaged.
     pub may_lack_timestamps: bool,
+    /// The positions after the last batch of a closed, unverified segment, once size retention has measured it.
+    pub trailing: Option<Range<u32>>,
     /// The transactions aborted by markers in this segment.
     pub txn_index: TransactionIndex,
     /// Whether the transaction index was verified or was built by this process.
@@ -155,6 +157,7 @@ impl LogSegment {
             damage: Vec::new(),
             header_mismatch: None,
             may_lack_timestamps: false,
+            trailing: None,
             gap_hold: None,
         }
     }

@@ -70,19 +70,6 @@ impl Log {
         segment.summary.or_else(|| self.manifest.contents.segments.get(&segment.base_offset).copied())
     }
 
-    /// Returns the size of the batches of segment `index`. Bytes that a fault has added to its file must not displace
-    /// older records under `retention.bytes`.
-    pub(super) fn batch_bytes(&self, index: usize) -> u64 {
-        let segment = &self.segments[index];
-        let size = match self.expected_summary(index).filter(|it| it.is_closed) {
-            Some(listed) => listed.size.min(segment.size),
-            None => {
-                segment.size.saturating_sub(segment.damage.iter().map(|it| it.span.end - it.span.start).sum())
-            }
-        };
-        size.into()
-    }
-
     /// Returns the write that must follow a sync of the records below `end`.
     pub(super) fn prepare_listing(&mut self, end: Offset) -> Option<ManifestWrite> {
         if !self.manifest.is_dirty {

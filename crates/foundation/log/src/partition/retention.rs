@@ -92,6 +92,9 @@ impl Log {
         now: Timestamp,
         high_watermark: Offset,
     ) -> Result<Offset, LogError> {
+        if retention.bytes.is_some_and(|bytes| self.size_bytes() > bytes) {
+            self.measure_unlisted();
+        }
         let mut start = self.start_offset;
         let mut size = self.bytes_from(Offset::ZERO);
         for index in 0..self.segments.len() {
