@@ -51,8 +51,6 @@ pub struct TopicSettings {
     pub is_retention_dynamic: bool,
     /// Whether a rule that deletes records is from this broker's file or the defaults, because the cluster has no agreed settings.
     pub has_unagreed_rule: bool,
-    /// See [`uniform::is_compression_in_doubt`].
-    pub is_compression_in_doubt: bool,
     /// Whether a dynamic config enables its compaction.
     pub is_compaction_dynamic: bool,
     /// The laxer retention and compaction that the metadata has recorded, and the cause for what they would keep.
@@ -135,7 +133,6 @@ impl TopicSettings {
             hold: None,
             is_retention_dynamic: false,
             has_unagreed_rule: false,
-            is_compression_in_doubt: false,
             is_compaction_dynamic: false,
             earlier: None,
             past: None,
@@ -460,7 +457,6 @@ impl SettingsResolver {
         let (layers, (routine, cause)) = (self.layers(image), self.routine_values(image, overrides, change));
         settings.earlier = (routine != uniform::topic_values(overrides, &layers))
             .then(|| (TopicConfig::resolve(&routine, &layers), cause));
-        settings.is_compression_in_doubt = uniform::is_compression_in_doubt(overrides, &layers);
         settings.past = past.map(|it| PastChange::new(it, routine, &settings.topic, &layers));
         if change.is_some_and(|it| it.values.iter().any(|it| it.name == Mirror::OWN_RETENTION)) {
             settings.overdue = overdue_limits(&settings.topic);

@@ -12,7 +12,7 @@ use crate::key::Scope;
 use crate::layers::{Layers, Source, broker_synonyms, canonical_text, first_canonical};
 use crate::legacy::LOG_TIMESTAMP_DIFFERENCE;
 use crate::roles::Roles;
-use crate::{TopicConfig, table, topic};
+use crate::{table, topic};
 
 /// The interval of retention checks.
 pub const RETENTION_CHECK_KEY: &str = "log.retention.check.interval.ms";
@@ -199,18 +199,6 @@ pub fn differences(layers: &Layers<'_>) -> Vec<Difference> {
     agreed_settings().map(compare).filter(|it| it.own != it.agreed).collect()
 }
 
-/// Whether a topic's compression, and so the records that fit into `retention.bytes`, may be the choice of one wrong file:
-/// no majority has settled it, and this broker's value differs from the tentative one, or else from the default.
-pub fn is_compression_in_doubt(overrides: &Overrides, layers: &Layers<'_>) -> bool {
-    let mut keys = agreed_settings().map(|it| it.key).filter(|key| key.starts_with("compression."));
-    if keys.all(|key| layers.agreed.get(key).is_some_and(|it| !it.is_tentative)) {
-        return false;
-    }
-    let own = Layers::new(Some(layers.broker), Some(layers.cluster), layers.file);
-    let others = Layers::new(None, Some(layers.cluster), Layers::defaults().file).with_agreed(layers.agreed);
-    TopicConfig::resolve(overrides, &own).compression != TopicConfig::resolve(overrides, &others).compression
-}
-
 /// Explains to the operator when a broker's own value of an agreed setting takes effect.
 pub fn change_rule(key: &str) -> String {
     let delay = match key {
@@ -268,6 +256,11 @@ impl Setting {
     /// Returns the roles that read the setting.
     pub fn roles(self) -> Roles {
         table::find(Scope::Broker, self.key).and_then(|key| key.role).unwrap_or(Roles::Both)
+    }
+
+    /// Whether it is a compression setting. Which of its values keeps more depends on the producers.
+    pub fn is_compression(self) -> bool {
+        self.key.starts_with("compression.")
     }
 
     /// Returns the effective value, in a text that does not depend on its spelling or unit. It is empty if there is none.
@@ -331,7 +324,7 @@ mod tests {
     use model::{AgreedValue, AgreedValues};
 
     use super::*;
-    use crate::describe;
+    use crate::{TopicConfig, describe};
 
     fn set(text: &str) -> Overrides {
         let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
@@ -375,33 +368,6 @@ mod tests {
             compression(Layers::from_file(&odd).with_agreed(&agreed)),
             compression(Layers::from_file(&majority))
         );
-    }
-
-    #[test]
-    fn compression_is_in_doubt_only_while_one_file_may_decide_it() {
-        let zstd = "compression.type=zstd";
-        for (file, topic, agreement, expected) in [
-            ("", "", None, false),
-            (zstd, "", None, true),
-            (zstd, "compression.type=lz4", None, false),
-            (zstd, "", Some(("", true)), true),
-            ("", "", Some((zstd, true)), true),
-            (zstd, "", Some((zstd, true)), false),
-            (zstd, "", Some(("", false)), false),
-        ] {
-            let (own, mut agreed) = (set(file), AgreedValues::new());
-            if let Some((chosen, is_tentative)) = agreement {
-                for (key, value) in registered_values(&set(chosen)) {
-                    agreed.insert(key, AgreedValue { value, is_tentative, ..AgreedValue::default() });
-                }
-            }
-            let layers = Layers::from_file(&own).with_agreed(&agreed);
-            assert_eq!(
-                is_compression_in_doubt(&set(topic), &layers),
-                expected,
-                "{file} {topic} {agreement:?}"
-            );
-        }
     }
 
     #[test]

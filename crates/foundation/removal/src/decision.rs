@@ -6,7 +6,7 @@ use model::{MetadataStatus, SHARE_GROUPS_TOPIC, Timestamp, TrashCause, is_plante
 
 use crate::detail::DetailFlag;
 use crate::proposal::{Evidence, FollowerRules, Proposal, Reason, RemoteCopy, Retention, Truncation};
-use crate::retention::{Records, RetentionLimits, is_older};
+use crate::retention::{Records, is_older};
 
 /// Kafka Streams deletes the records of these topics as soon as it has processed them.
 const REPARTITION_SUFFIX: &str = "-repartition";
@@ -206,10 +206,6 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
     }
     if retention.is_unconfirmed {
         return exceeded(TrashCause::Unconfirmed, "exceeded by a new config file without agreed settings");
-    }
-    let by_age = RetentionLimits { bytes: None, ..plausible };
-    if retention.is_compression_in_doubt && !by_age.remove(records, time.confirmed) {
-        return exceeded(TrashCause::Unconfirmed, "exceeded without an agreed compression");
     }
     ERASE
 }

@@ -78,8 +78,6 @@ pub struct Retention {
     pub overdue: RetentionLimits,
     /// Whether a limit is from a new or changed config file that no agreed settings confirm.
     pub is_unconfirmed: bool,
-    /// Whether the size of the batches may result from the compression in one wrong config file.
-    pub is_compression_in_doubt: bool,
     /// The protections of older records, by past changes and by the last restore.
     pub protections: Vec<Protection>,
     /// Whether erasing the expired local records would separate the log from remote segments that can still return.

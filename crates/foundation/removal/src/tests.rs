@@ -61,13 +61,6 @@ fn retention_erases_only_by_confirmed_time_and_current_metadata() {
 }
 
 #[test]
-fn a_compression_in_doubt_concerns_only_size_retention() {
-    let retention = &Retention { is_compression_in_doubt: true, ..retention(Some(HOUR), Some(5_000)) };
-    check(Proposal::Retention { records: aged(1), retention }, "unconfirmed unconfirmed unconfirmed wait");
-    check(Proposal::Retention { records: aged(2 * HOUR), retention }, "erase unconfirmed unconfirmed wait");
-}
-
-#[test]
 fn local_records_of_a_tiered_log_stay_restorable() {
     for (leaves_gap, uploads_promptly, expected) in [
         (true, false, "expired clock-in-doubt unconfirmed wait"),

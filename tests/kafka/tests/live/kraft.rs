@@ -59,7 +59,9 @@ fn kafka_4_with_separate_dynamic_controllers_goes_to_kastle_and_back() -> Result
     let layout = Layout { is_combined: false, has_dynamic_voters: true, is_secured: false };
     let mut migration = Migration::start(Kafka::find()?, layout)?;
     migration.check_new_controller_is_refused()?;
-    (0..3).try_for_each(|at| migration.join(at))?;
+    migration.join(0)?;
+    migration.check_compression()?;
+    (1..3).try_for_each(|at| migration.join(at))?;
     migration.check_retention()?;
     migration.check_restore()?;
     migration.switch()?;
@@ -148,6 +150,17 @@ impl Migration {
                 _ => Ok(()),
             }
         })
+    }
+
+    /// Checks that the first broker compares its compression with that of Kafka's brokers.
+    fn check_compression(&self) -> Result<()> {
+        let run = |command: &str| admin(&self.cluster, command);
+        run("topics create sized --partitions 1 --replication-factor 3 --config retention.bytes=1000000000")?;
+        run("configs set --broker 2 compression.type=zstd --yes")?;
+        let (node, line) =
+            (self.cluster.machines[0].kastle.as_ref().context("it runs")?, "other compression settings");
+        eventually(WAIT, || require(node.log().contains(line), line))?;
+        run("configs unset --broker 2 compression.type --yes").map(drop)
     }
 
     /// Checks that retention erases records under Kafka's controllers, which provide no agreed settings and no time.

@@ -328,3 +328,25 @@ fn only_the_first_late_removal_by_a_changed_file_is_reported() {
         assert_eq!(outcome(&cluster, 1).await, (2, expected));
     });
 }
+
+#[test]
+fn size_retention_uses_the_trash_even_after_a_disputed_compression_is_corrected() {
+    for (other, expected) in [("compression.type=zstd", "2 node-config-changed 0..1"), ("", "")] {
+        run(async {
+            let mut cluster = Cluster::start_configured(1, 2, file("")).await;
+            restart(&mut cluster, 1, other).await;
+            let client = cluster.client(2).await;
+            create_on(&client, "t", &[2], &[("retention.bytes", "2000"), ("internal.segment.bytes", "1500")])
+                .await;
+            wait_for_isr(&client, "t", "2 [2]").await;
+            let value = "a".repeat(1_000);
+            for offset in 0..2 {
+                assert_eq!(produce(&client, "t", -1, batch(&[value.as_str()], None)).await, Ok(offset));
+            }
+            sleep(Duration::from_secs(3)).await;
+            restart(&mut cluster, 1, "").await;
+            assert_eq!(produce(&client, "t", -1, batch(&[value.as_str()], None)).await, Ok(2));
+            assert_eq!(outcome(&cluster, 2).await, (1, expected.to_owned()));
+        });
+    }
+}

@@ -73,7 +73,6 @@ impl PlaneState {
             change: change.retention.filter(|_| !self.trash.retention().is_zero()),
             overdue: settings.overdue,
             is_unconfirmed: change.is_unconfirmed,
-            is_compression_in_doubt: settings.is_compression_in_doubt,
             protections: self.protections(key, settings),
             ..Retention::default()
         }

@@ -264,6 +264,24 @@ impl SettingsHistory {
         }
     }
 
+    /// Whether any topic has a `retention.bytes`.
+    pub fn has_size_limit(&self) -> bool {
+        self.lock().topics.values().any(|it| it.current.retention().bytes.is_some())
+    }
+
+    /// Treats each `retention.bytes` as if a config file had just set it.
+    pub fn doubt_size_limits(&self) {
+        let (now, state) = (self.clock.now(), &mut *self.lock());
+        for (id, history) in &mut state.topics {
+            let [_, bytes, ..] = &mut history.earlier.0;
+            if bytes.take().is_some() {
+                history.change = (TrashCause::NodeConfigChanged, now);
+                state.unreported.insert(*id);
+                state.is_dirty = true;
+            }
+        }
+    }
+
     /// Returns the protection of a partition by the past changes that this broker has seen.
     pub fn protection(&self, topic: TopicId, index: PartitionIndex) -> Option<Protection> {
         let state = self.lock();

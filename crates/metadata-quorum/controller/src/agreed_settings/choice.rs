@@ -121,11 +121,14 @@ impl Votes {
         self.0.len() > 1 && is_majority(self.0.iter(), |it| it == value)
     }
 
-    /// Returns the value that replaces a tentative one. A default that keeps less does not outvote any broker, because
+    /// Returns the value that replaces a tentative one. A default that may keep less does not outvote any broker, because
     /// the files of the nodes that join an established single node may simply lack the key.
     fn successor(&self, setting: Setting, tentative: &str) -> Option<String> {
         let majority = self.majority().filter(|_| self.are_representative())?;
         let is_default = *majority == setting.value(&Layers::defaults());
+        if is_default && setting.is_compression() && self.distinct().iter().any(|it| *it == tentative) {
+            return None;
+        }
         let keeps_less = setting.laxest(majority, tentative) != *majority;
         if is_default && keeps_less { self.laxest(setting) } else { Some(majority.clone()) }
     }

@@ -298,3 +298,17 @@ fn a_shorter_trash_retention_from_files_or_in_a_wrong_unit_waits_for_the_previou
         assert_eq!(reloaded.trash_retention_ms(-1), expected, "{events}");
     }
 }
+
+#[test]
+fn one_codec_neither_outranks_the_default_nor_yields_to_files_that_lack_it() {
+    for (events, expected) in [
+        ("1=snappy 2=producer topic 3=producer", ("producer", false)),
+        ("1=zstd 2=producer topic 3=zstd", ("zstd", false)),
+        ("1=zstd topic 2=producer 3=producer", ("zstd", true)),
+        ("1=zstd topic 2=producer 3=producer 1=producer", ("producer", false)),
+    ] {
+        let cluster = run("compression.type", "", events);
+        let agreed = &cluster.image.settings().agreed()["compression.type"];
+        assert_eq!((agreed.value.as_str(), agreed.is_tentative), expected, "{events}");
+    }
+}

@@ -86,19 +86,6 @@ fn a_stop_is_unclean_if_the_recovery_points_cannot_be_written() {
 }
 
 #[test]
-fn the_compression_of_a_file_is_in_doubt_without_agreed_settings() {
-    for (file, expected) in [("", false), ("compression.type=uncompressed", true)] {
-        run(async {
-            let mut harness = Harness::open_configured(&disk(), file).await;
-            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
-            let (plane, partition) = (&harness.data.plane, harness.data.plane.partitions().remove(0));
-            let settings = partition.peek().settings.clone();
-            assert_eq!(plane.retention(partition.key, &settings).is_compression_in_doubt, expected);
-        });
-    }
-}
-
-#[test]
 fn hold_ends_when_its_file_is_removed_but_not_when_its_disk_vanishes() {
     run(async {
         let disk = disk();
