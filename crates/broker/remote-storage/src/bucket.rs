@@ -10,6 +10,7 @@ mod failure;
 mod http;
 mod msk;
 mod response;
+mod signing_time;
 mod transport;
 mod upload;
 

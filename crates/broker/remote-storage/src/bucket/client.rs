@@ -17,6 +17,7 @@ use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 use crate::bucket::checksum::Checksum;
 use crate::bucket::failure::OpenError;
 use crate::bucket::http::{Clients, Environment, parse_url, variable};
+use crate::bucket::signing_time::SigningTime;
 use crate::bucket::transport::{ContainerEndpoint, CredentialTransport, ObjectTransport};
 
 /// The operations that all three services have.
@@ -80,6 +81,8 @@ impl ClientSettings<'_> {
             .with_region(&s3.region)
             .with_retry(self.retry.clone());
         let credentials = self.aws_credentials(base.clone(), s3)?;
+        let signing_time = Some(SigningTime::new(credentials.clone(), s3.region.clone()));
+        let transport = ObjectTransport { signing_time, ..self.object_transport(Checksum::S3) };
         // Many S3-compatible stores lack DeleteObjects.
         let mut builder = base.with_credentials(credentials).with_disable_bulk_delete(true);
         if s3.sends_checksum_header {
@@ -88,7 +91,7 @@ impl ClientSettings<'_> {
         if let Some(key) = &s3.kms_key {
             builder = builder.with_sse_kms_encryption(key);
         }
-        Ok(Arc::new(builder.with_http_connector(self.object_transport(Checksum::S3)).build()?))
+        Ok(Arc::new(builder.with_http_connector(transport).build()?))
     }
 
     /// Returns the endpoint with the bucket in its host. The library does not add it to a configured endpoint.
@@ -199,7 +202,7 @@ impl ClientSettings<'_> {
     }
 
     fn object_transport(&self, checksum: Checksum) -> ObjectTransport {
-        ObjectTransport { http: self.clients.proxied.clone(), checksum }
+        ObjectTransport { http: self.clients.proxied.clone(), checksum, signing_time: None }
     }
 
     fn credential_transport(&self) -> CredentialTransport {

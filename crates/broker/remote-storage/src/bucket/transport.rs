@@ -26,6 +26,7 @@ use crate::bucket::checksum::Checksum;
 use crate::bucket::failure::RequestFailure;
 use crate::bucket::http::{Clients, Http};
 use crate::bucket::response::{Expectation, Response};
+use crate::bucket::signing_time::SigningTime;
 
 /// Time for which a request may make no progress, in addition to the time for its bytes.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,6 +46,8 @@ const CREDENTIALS_BYTES_MAX: usize = 1 << 20;
 pub struct ObjectTransport {
     pub http: Arc<dyn Http>,
     pub checksum: Checksum,
+    /// Set for S3.
+    pub signing_time: Option<SigningTime>,
 }
 
 /// Sends requests for credentials.
@@ -68,6 +71,10 @@ pub struct ContainerEndpoint {
 impl HttpService for ObjectTransport {
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let checksum = self.checksum.add(&mut request).await?;
+        let signature = match &self.signing_time {
+            Some(signing_time) => Some((signing_time, signing_time.correct(&mut request).await?)),
+            None => None,
+        };
         let requested = range_bytes(&request).unwrap_or(0);
         let transferred = request.body().content_length() + requested;
         let request = convert(request, REQUEST_TIMEOUT)?;
@@ -78,7 +85,10 @@ impl HttpService for ObjectTransport {
         let expectation = Expectation::for_request(&request);
         let response =
             exchange(self.http.as_ref(), request, requested.max(SMALL_BYTES_MAX), idle_max).await?;
-        response.validate(&expectation)?;
+        if let Err(mut failure) = response.validate(&expectation) {
+            failure.is_retriable |= signature.is_some_and(|(it, signed_at)| it.adopt(&response, signed_at));
+            return Err(failure.into());
+        }
         if let Some(sent) = checksum {
             self.checksum.verify(&sent, &response.headers)?;
         }
@@ -255,7 +265,8 @@ mod tests {
         let payload: PutPayload = std::iter::repeat_n(Bytes::from_static(b"x"), PIECES).collect();
         let request = hyper::Request::builder().method(method).uri(format!("http://127.0.0.1/b/a?{query}"));
         let request = request.header("content-length", PIECES).body(payload.into()).expect("a valid request");
-        let transport = ObjectTransport { http: Arc::new(SlowStore(pauses)), checksum: Checksum::S3 };
+        let transport =
+            ObjectTransport { http: Arc::new(SlowStore(pauses)), checksum: Checksum::S3, signing_time: None };
         transport.call(request).await.is_ok()
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::credentials::gce_token;
 use super::mock::{Mock, ReceivedRequest, error, reply};
@@ -38,6 +38,30 @@ async fn every_kind_of_request_is_retried_after_a_transient_error() {
     });
     check_contract(&bucket).await;
     assert!(mock.state().uploads.is_empty());
+}
+
+#[tokio::test]
+async fn requests_are_signed_with_the_time_of_a_store_whose_clock_differs() {
+    let (mock, bucket) = s3().await;
+    // The store's year is 2001, then 2033, and then this machine's.
+    for seconds in [Some(1_000_000_000), Some(2_000_000_000), None] {
+        let date =
+            seconds.map_or_else(SystemTime::now, |it| SystemTime::UNIX_EPOCH + Duration::from_secs(it));
+        let date = httpdate::fmt_http_date(date);
+        let year = date.split(' ').nth(3).expect("an HTTP date").to_owned();
+        let mut is_first = true;
+        mock.script(move |request| {
+            let signed = request.header("x-amz-date");
+            let is_valid =
+                if seconds.is_some() { signed.starts_with(&year) } else { !signed.starts_with("2033") };
+            assert!(is_valid || std::mem::take(&mut is_first), "only the first request is rejected");
+            let mut rejection = error(403, "RequestTimeTooSkewed");
+            rejection.headers_mut().insert("date", date.parse().expect("ASCII"));
+            (!is_valid).then_some(rejection)
+        });
+        bucket.put("t/a", segment(100).0).await.expect("the retry is accepted");
+        assert_eq!(bucket.read_all("t/a").await.expect("the time is remembered"), segment(100).1);
+    }
 }
 
 #[tokio::test]
