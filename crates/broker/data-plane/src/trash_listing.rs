@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use log::trash::{Entry, Trash};
 use model::{LeaderEpoch, Offset, Timestamp};
-use private_rpc::diagnosis::{TrashEntry, TrashQuery};
+use private_rpc::diagnosis::{TrashEntry, TrashListing, TrashQuery};
 
 use crate::maintenance::remote::trash_listing as remote;
 use crate::partitions::plane::PlaneState;
@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl DataPlane {
     /// Returns the entries that `query` selects, once its metadata is applied. The caller limits the time.
-    pub async fn trash_entries(&self, query: TrashQuery) -> Vec<TrashEntry> {
+    pub async fn trash_entries(&self, query: TrashQuery) -> TrashListing {
         while self.plane.applied.borrow().get() < query.metadata_offset
             || self.applier.lock().await.has_removals()
         {
@@ -38,14 +38,14 @@ impl DataPlane {
                 entry.unverified_bytes = i64::try_from(verification.remaining_bytes()).unwrap_or(i64::MAX);
                 entry.verified_bytes = i64::try_from(verification.verified_bytes()).unwrap_or(i64::MAX);
             }
-            entries.extend(remote);
-            entries
+            entries.extend(remote.entries);
+            TrashListing { entries, ..remote }
         };
         self.plane.options.blocking.run(list).await
     }
 
     /// Returns the remote segments of the deleted topics that `query` selects. Any one broker can list them.
-    pub async fn deleted_remote_entries(&self, query: &TrashQuery) -> Vec<TrashEntry> {
+    pub async fn deleted_remote_entries(&self, query: &TrashQuery) -> TrashListing {
         remote::of_deleted_topics(&self.plane, query).await
     }
 

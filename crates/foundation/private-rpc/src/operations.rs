@@ -35,7 +35,7 @@ use crate::diagnosis::{
     MetadataFile, MetadataListing, MetadataPage, MirrorPartitionStatus, MirrorReport, MirrorRequest,
     MirrorResponse, MirrorStatus, MirrorVerification, NodeFacts, ProbeResult, RegistryRequest,
     RegistryResponse, RestartCheck, RestorePlan, RestoredTransaction, RestoredTransactionStates,
-    SchemaIdReservation, SourceAcl, SourceTopic, Statistics, TrashEntry, TrashListing, TrashQuery,
+    SchemaIdReservation, SourceAcl, SourceTopic, Statistics, TrashListing, TrashQuery,
 };
 
 operations! {
@@ -96,7 +96,7 @@ operations! {
         /// Lists the trash entries of all brokers, and the deleted topics that can be restored.
         100 ListTrash { query: TrashQuery } -> TrashListing, needs Nothing;
         /// Lists the trash entries of this broker.
-        101 ListLocalTrash { query: TrashQuery } -> Vec<TrashEntry>, needs Cluster(ClusterAction);
+        101 ListLocalTrash { query: TrashQuery } -> TrashListing, needs Cluster(ClusterAction);
         /// Restores a deleted topic. The target that the plan chooses also needs Create.
         102 RestoreTopic { query: TrashQuery } -> RestorePlan, needs Restore(&query.topic);
         /// Restores the records of trash entries. The target that the plan chooses also needs Create.

@@ -48,6 +48,9 @@ pub async fn run(mut cluster: ClusterClient, arguments: &Arguments) -> CommandRe
     for id in &listing.unreachable {
         print_note(format_args!("broker {id} is unreachable, so its entries are not shown"));
     }
+    if let Some(unread) = notes::unread_storage(&listing) {
+        print_note(format_args!("{unread}, so its entries are not shown"));
+    }
     for id in &listing.outdated {
         print_note(format_args!("broker {id} runs Kafka or an earlier release, which has no trash"));
     }
@@ -63,7 +66,10 @@ pub(super) fn to_json(listing: &TrashListing, groups: &[TrashGroup]) -> Value {
             "isTopicRestorable": it.is_deleted_topic,
         })
     });
-    json!({ "trash": groups.collect::<Value>(), "unreachable": listing.unreachable, "outdated": listing.outdated })
+    json!({
+        "trash": groups.collect::<Value>(), "unreachable": listing.unreachable, "outdated": listing.outdated,
+        "unreadTopics": listing.unread_topics,
+    })
 }
 
 pub(super) fn print_groups(groups: &[TrashGroup]) -> CommandResult {

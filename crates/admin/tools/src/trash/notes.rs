@@ -61,7 +61,7 @@ pub fn describe(estimate: &Estimate) -> String {
 pub async fn print_expiry(cluster: &mut ClusterClient, retention_ms: u64, is_per_broker: bool) {
     let listed = tokio::time::timeout(LIST_TIMEOUT, Box::pin(list(cluster, TrashQuery::default()))).await;
     let amount = match listed {
-        Ok(Ok(mut listing)) if listing.unreachable.is_empty() => {
+        Ok(Ok(mut listing)) if listing.unreachable.is_empty() && listing.unread_topics.is_empty() => {
             let limit = units::now_ms().saturating_sub_unsigned(retention_ms);
             listing.entries.retain(|it| it.expires_at >= 0 && it.time <= limit);
             amount(&summarize(&listing))
@@ -152,8 +152,17 @@ pub(super) fn amount(groups: &[TrashGroup]) -> String {
     )
 }
 
-/// Names the brokers that a purge does not reach at once.
+/// Names the topics whose remote entries `listing` lacks.
+pub(super) fn unread_storage(listing: &TrashListing) -> Option<String> {
+    let topics = &listing.unread_topics;
+    (!topics.is_empty()).then(|| format!("the remote storage of {} cannot be read", topics.join(", ")))
+}
+
+/// Names the brokers and the remote storage that a purge does not reach at once.
 pub fn print_pending_purge(listing: &TrashListing) {
+    if let Some(unread) = unread_storage(listing) {
+        print_note(format_args!("{unread}: its entries are not counted, and are erased when it returns"));
+    }
     for id in &listing.unreachable {
         print_note(format_args!(
             "broker {id} is unreachable: its entries are not counted, and are erased when it returns"

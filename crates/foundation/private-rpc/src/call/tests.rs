@@ -225,7 +225,10 @@ fn trash() -> Vec<Sample> {
     let plan = || with!(RestorePlan { topic: "t".into(), is_in_place: true });
     vec![
         sample(ListTrash { query: query() }, with!(TrashListing { outdated: vec![3] })),
-        sample(ListLocalTrash { query: query() }, vec![with!(TrashEntry { bytes: 3 })]),
+        sample(
+            ListLocalTrash { query: query() },
+            with!(TrashListing { entries: vec![with!(TrashEntry { bytes: 3 })] }),
+        ),
         sample(RestoreTopic { query: query() }, plan()),
         sample(RestoreRecords { query: query() }, plan()),
         sample(PurgeTrash { query: query() }, with!(TrashListing { unreachable: vec![3] })),

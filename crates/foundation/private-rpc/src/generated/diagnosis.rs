@@ -1979,6 +1979,8 @@ pub struct TrashListing {
     pub outdated: Vec<i32>,
     /// In every version, tag 10.
     pub is_restore_deferred: bool,
+    /// In every version, tag 11.
+    pub unread_topics: Vec<String>,
 }
 
 impl Wire for TrashListing {
@@ -1993,6 +1995,9 @@ impl Wire for TrashListing {
         if self.is_restore_deferred {
             tags.put(10, &self.is_restore_deferred, form)?;
         }
+        if !self.unread_topics.is_empty() {
+            tags.put(11, &self.unread_topics, form)?;
+        }
         tags.finish(form, out)
     }
 
@@ -2003,10 +2008,12 @@ impl Wire for TrashListing {
             unreachable: Wire::get(form, reader)?,
             outdated: Wire::get(form, reader)?,
             is_restore_deferred: false,
+            unread_topics: Vec::new(),
         };
         reader.tags(form, |tag, reader| {
             match tag {
                 10 => record.is_restore_deferred = Wire::get(form, reader)?,
+                11 => record.unread_topics = Wire::get(form, reader)?,
                 _ => return Ok(false),
             }
             Ok(true)

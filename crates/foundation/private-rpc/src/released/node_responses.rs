@@ -5,7 +5,7 @@
 use model::ErrorCode;
 
 use super::messages::{DiagnosisResponse, SenderCheck, read_response, to_bytes};
-use crate::diagnosis::{MirrorResponse, MirrorStatus, RegistryResponse, TrashListing};
+use crate::diagnosis::{MirrorResponse, MirrorStatus, RegistryResponse};
 use crate::operations::{
     AnyResponse, Done, OperationError, OperationKind, OperationReply, OperationResult, RegistryEpoch,
     Responder,
@@ -72,7 +72,7 @@ fn set_body(out: &mut DiagnosisResponse, response: AnyResponse) {
         | R::ReadLagHistory(it)
         | R::ReadCommitPositions(it) => out.statistics = Some(it),
         R::ListTrash(it) | R::PurgeTrash(it) => out.trash = Some(it),
-        R::ListLocalTrash(entries) => out.trash = Some(TrashListing { entries, ..TrashListing::default() }),
+        R::ListLocalTrash(listing) => out.trash = Some(listing),
         R::RestoreTopic(it) | R::RestoreRecords(it) => out.restore = Some(it),
         R::CallRegistry(it)
         | R::ForwardRegistryWrite(it)
@@ -123,7 +123,7 @@ fn body(kind: OperationKind, response: DiagnosisResponse) -> Option<AnyResponse>
         K::ReadLagHistory => R::ReadLagHistory(response.statistics?),
         K::ReadCommitPositions => R::ReadCommitPositions(response.statistics?),
         K::ListTrash => R::ListTrash(response.trash?),
-        K::ListLocalTrash => R::ListLocalTrash(response.trash?.entries),
+        K::ListLocalTrash => R::ListLocalTrash(response.trash?),
         K::RestoreTopic => R::RestoreTopic(response.restore?),
         K::RestoreRecords => R::RestoreRecords(response.restore?),
         K::PurgeTrash => R::PurgeTrash(response.trash?),

@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
+use private_rpc::diagnosis::TrashQuery;
+use private_rpc::operations::{ListTrash, RestoreRecords};
 use tokio::time::{Instant, sleep};
 use wire::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use wire::messages::{BrokerId, OffsetForLeaderEpochRequest, ResponseKind, topic};
 
 use super::faulty::{Fault, fail_over, restart, start};
 use super::{CONFIGS, EARLIEST_LOCAL, LATEST, read, share_consume, wait_for_local_start, write};
+use crate::restored_offsets::delete;
 use crate::share_groups::join;
 use crate::support::content::read_committed_within;
 use crate::support::groups::TestGroup;
-use crate::support::records::{configure, offset_at, wait_for_isr};
+use crate::support::records::{configure, delete_records, offset_at, wait_for_isr};
 use crate::support::{formatted, run};
 
 const MAX_TIMESTAMP: i64 = -3;
@@ -54,6 +57,36 @@ fn a_new_leader_serves_its_local_records_to_every_kind_of_consumer() {
         restart(&mut cluster, 3).await;
         wait_for_isr(&client, "t", "2 [2, 3]").await;
         share_consume(&cluster.client(2).await, id, "recent", 40, 50).await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_listing_and_a_restore_name_the_topic_whose_remote_trash_cannot_be_read() {
+    run(async {
+        let (mut cluster, store, client, _) = start(&CONFIGS).await;
+        let second = cluster.client(2).await;
+        write(&second, 0..40).await;
+        wait_for_local_start(&second, 30).await;
+        assert_eq!(delete_records(&second, "t", 10, 5_000).await, "low 10");
+        sleep(Duration::from_secs(5)).await;
+        let query = || TrashQuery { topic: "t".to_owned(), ..TrashQuery::default() };
+        let list = async || client.invoke(ListTrash { query: query() }).await.expect("a listing");
+        assert!(list().await.unread_topics.is_empty());
+
+        store.set(Fault::Hangs);
+        fail_over(&mut cluster, &client).await;
+        assert_eq!(list().await.unread_topics, ["t"]);
+        let rejection =
+            client.invoke(RestoreRecords { query: query() }).await.expect_err("nothing is listed");
+        assert!(rejection.to_string().contains("remote storage cannot be read"), "{rejection}");
+        delete(&client, "t").await;
+        assert_eq!(list().await.unread_topics, ["t"]);
+
+        store.set(Fault::None);
+        sleep(Duration::from_secs(100)).await;
+        let listing = list().await;
+        assert!(listing.unread_topics.is_empty() && listing.entries.iter().any(|it| it.is_remote));
         cluster.stop_all().await;
     });
 }

@@ -59,7 +59,7 @@ impl Selection {
     }
 }
 
-/// Names the brokers whose entries a listing lacks.
+/// Names the brokers and the remote storage whose entries a listing lacks.
 pub(super) fn notices(listing: &TrashListing) -> Vec<Notice> {
     let unreachable = listing.unreachable.iter().map(|id| {
         let message = format!("Broker {id} is unreachable, so its entries are not listed.");
@@ -69,5 +69,11 @@ pub(super) fn notices(listing: &TrashListing) -> Vec<Notice> {
         let message = format!("Broker {id} runs an earlier release, which has no trash.");
         Notice::new(ErrorCode::UnsupportedVersion.name(), message)
     });
-    unreachable.chain(outdated).collect()
+    let unread = (!listing.unread_topics.is_empty()).then(|| {
+        let topics = listing.unread_topics.join(", ");
+        let message =
+            format!("The remote storage of {topics} cannot be read, so its entries are not listed.");
+        Notice::new(ErrorCode::KafkaStorageError.name(), message)
+    });
+    unreachable.chain(outdated).chain(unread).collect()
 }

@@ -289,7 +289,7 @@ fn the_next_listing_continues_an_incomplete_verification() {
         let entry = harness.data.plane.trash.dirs[0].entries(|_| true).remove(0);
         let query = TrashQuery { verified_ids: vec![entry.id], ..TrashQuery::default() };
         let list = async || {
-            let listed = harness.data.trash_entries(query.clone()).await.remove(0);
+            let listed = harness.data.trash_entries(query.clone()).await.entries.remove(0);
             (listed.unverified_bytes > 0, listed.lacks_records)
         };
         for (descriptors, is_incomplete) in [(Some(0), true), (None, false), (Some(0), false)] {

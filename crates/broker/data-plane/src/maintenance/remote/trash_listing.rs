@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TrashCause};
-use private_rpc::diagnosis::{OffsetGap, TrashEntry, TrashQuery};
+use private_rpc::diagnosis::{OffsetGap, TrashEntry, TrashListing, TrashQuery};
 use record_schemas::metadata::DeletedTopic;
 use tiering::TrashNote;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::maintenance::remote::trash::TrashRules;
 use crate::maintenance::remote::{is_tiering_leader, location};
-use crate::partitions::partition::Partition;
+use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::RemoteLogManager;
 use crate::trash::SettingsHistory;
@@ -28,16 +28,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const READS_MAX: usize = 64;
 
 /// Returns the selected entries of the partitions that this broker leads. New leaders first load their manifests.
-pub async fn of_leaders(plane: &Arc<PlaneState>, query: &TrashQuery) -> Vec<TrashEntry> {
-    let Some(remote_logs) = plane.remote_logs.clone() else { return Vec::new() };
+pub async fn of_leaders(plane: &Arc<PlaneState>, query: &TrashQuery) -> TrashListing {
+    let Some(remote_logs) = plane.remote_logs.clone() else { return TrashListing::default() };
     let mut partitions = plane.partitions();
     partitions
         .retain(|it| query.selects_topic(it.name.topic.as_str(), it.key.0) && is_tiering_leader(&it.peek()));
     let is_loading = |partition: &&Arc<Partition>| {
         let state = partition.peek();
-        is_tiering_leader(&state)
-            && !state.remote.is_failing()
-            && (!state.is_log_start_known() || state.awaits_clearing())
+        lacks_manifest(&state) && !state.remote.is_failing()
     };
     partitions.iter().filter(is_loading).for_each(|it| remote_logs.schedule(it.key));
     let deadline = Instant::now() + WAIT_MAX;
@@ -45,7 +43,23 @@ pub async fn of_leaders(plane: &Arc<PlaneState>, query: &TrashQuery) -> Vec<Tras
         sleep(POLL_INTERVAL).await;
     }
     let entries = partitions.iter().flat_map(|partition| of_leader(plane, &remote_logs, partition, |_| true));
-    entries.filter(|entry| query.selects(entry)).collect()
+    let unread = partitions.iter().filter(|it| is_unread(&it.peek()));
+    TrashListing {
+        entries: entries.filter(|entry| query.selects(entry)).collect(),
+        unread_topics: unread.map(|it| it.name.topic.to_string()).collect(),
+        ..TrashListing::default()
+    }
+}
+
+/// Whether a listing lacks a leader's manifest. One that no log start offset depends on is missed only after a failure.
+fn is_unread(state: &PartitionState) -> bool {
+    let manifest = state.replica.leader_epoch().and_then(|epoch| state.remote.last_manifest(epoch));
+    manifest.is_none() && (lacks_manifest(state) || (is_tiering_leader(state) && state.remote.is_failing()))
+}
+
+/// Whether a leader has yet to load a manifest that may have entries.
+fn lacks_manifest(state: &PartitionState) -> bool {
+    is_tiering_leader(state) && (!state.is_log_start_known() || state.awaits_clearing())
 }
 
 /// Returns the entries in the loaded manifests that `kastle doctor` reports. Diverged segments are a fault instead.
@@ -62,16 +76,32 @@ pub fn unrequested(plane: &PlaneState) -> Vec<TrashEntry> {
     reported
 }
 
-/// Returns an entry for each partition of the selected deleted tiered topics whose manifest can be read.
-pub async fn of_deleted_topics(plane: &PlaneState, query: &TrashQuery) -> Vec<TrashEntry> {
+/// Lists an entry for each partition of the selected deleted tiered topics whose manifest can be read.
+pub async fn of_deleted_topics(plane: &PlaneState, query: &TrashQuery) -> TrashListing {
     let metadata = plane.options.published.get();
     let is_selected = |it: &&DeletedTopic| {
         it.is_restorable() && it.is_tiered() && query.selects_topic(&it.name, it.topic_id)
     };
+    let topics: Vec<_> = metadata.image.deleted_topics().filter(is_selected).collect();
+    let mut entries = read_deleted_topics(plane, &topics).await;
+    let mut counts = BTreeMap::new();
+    for entry in &entries {
+        *counts.entry(entry.topic_id).or_insert(0) += 1;
+    }
+    let unread = topics.iter().filter(|it| counts.get(&it.topic_id) != Some(&it.partitions.len()));
+    entries.retain(|entry| query.selects(entry));
+    TrashListing {
+        entries,
+        unread_topics: unread.map(|it| it.name.clone()).collect(),
+        ..TrashListing::default()
+    }
+}
+
+async fn read_deleted_topics(plane: &PlaneState, topics: &[&DeletedTopic]) -> Vec<TrashEntry> {
     let mut reads = Vec::new();
     let Some(remote_logs) = &plane.remote_logs else { return Vec::new() };
     let deadline = Instant::now() + WAIT_MAX;
-    for topic in metadata.image.deleted_topics().filter(is_selected) {
+    for topic in topics {
         for (index, _) in (0..).zip(&topic.partitions) {
             reads.push(of_deleted_partition(plane, remote_logs, topic, PartitionIndex::new(index)));
         }
@@ -85,7 +115,7 @@ pub async fn of_deleted_topics(plane: &PlaneState, query: &TrashQuery) -> Vec<Tr
     let reads =
         stream::iter(reads).buffer_unordered(READS_MAX).take_until(tokio::time::sleep_until(deadline));
     let entries: Vec<_> = reads.collect().await;
-    entries.into_iter().flatten().filter(|entry| query.selects(entry)).collect()
+    entries.into_iter().flatten().collect()
 }
 
 /// Returns the remote segments of the deleted topics that only `local` entries name, as after a deletion by a controller

@@ -13,7 +13,7 @@ use config::Layers;
 use futures_util::future::join_all;
 use metadata::Image;
 use model::{ErrorCode, NodeId, TRASH_RETENTION_KEY, TopicName};
-use private_rpc::diagnosis::{RestorableTopic, RestorePlan, TrashEntry, TrashListing, TrashQuery};
+use private_rpc::diagnosis::{RestorableTopic, RestorePlan, TrashListing, TrashQuery};
 use private_rpc::operations::{
     AcceptLoss, AnyRequest, CommitPurge, CommitRestore, CopyTrash, ListLocalTrash, ListTrash, OperationError,
     OperationResult, PlanTrashCopy, PrivateOperation, PurgeTrash, Rejection, RestoreRecords, RestoreTopic,
@@ -43,6 +43,8 @@ const AUDITED_RANGES_MAX: usize = 100;
 const VERIFICATIONS_MAX: usize = 2;
 const TRASH_CHANGED: &str = "The topic's trash entries changed during their verification. Repeat this.";
 const REMOTE_UNREADABLE: &str = "The remote storage cannot be read. If the deleted topic was tiered, repeat this later under another name (--as) for its older records.";
+const REMOTE_UNLISTED: &str =
+    "The topic's remote storage cannot be read, and may have more records. Repeat this once it can.";
 const COPY_MEANWHILE: &str =
     "Until then, `kastle trash restore TOPIC` copies deleted records into a new topic.";
 const CONTROLLER_OUTDATED: &str = "The active controller runs version 0.4, and has ignored the remote storage's part of this restore. Repeat it after the upgrade.";
@@ -62,9 +64,9 @@ impl BrokerHandler for ListTrash {
 }
 
 impl BrokerHandler for ListLocalTrash {
-    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<Vec<TrashEntry>> {
-        let entries = Cluster::of(call).list_local(self.query).await;
-        entries.ok_or(OperationError::Failed(ErrorCode::RequestTimedOut, String::new()))
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<TrashListing> {
+        let listing = Cluster::of(call).list_local(self.query).await;
+        listing.ok_or(OperationError::Failed(ErrorCode::RequestTimedOut, String::new()))
     }
 }
 
@@ -304,12 +306,16 @@ impl<'a> Cluster<'a> {
     ) -> Result<RestorePlan, Rejection> {
         let forgotten = self.broker.data.forgotten_remote_entries(&listing.entries).await;
         let warning = forgotten.is_none().then_some(REMOTE_UNREADABLE);
+        let unread = (!listing.unread_topics.is_empty()).then_some(REMOTE_UNLISTED);
         listing.entries.extend(forgotten.unwrap_or_default());
         let selected = Vec::from_iter(listing.entries.iter().filter(|it| query.selects(it)).cloned());
         let (versioned, query) = (self.context.published.get(), query.clone());
         let plan = self.context.blocking.run(move || planner(&versioned.image, &listing, &query)).await;
-        let mut plan = plan.map_err(|error| (error.code(), error.to_string()))?;
-        plan.warnings.extend(warning.filter(|_| !plan.is_deleted_topic).map(str::to_owned));
+        let mut plan = plan.map_err(|error| match unread {
+            Some(unread) => (error.code(), format!("{error} {unread}")),
+            None => (error.code(), error.to_string()),
+        })?;
+        plan.warnings.extend(warning.or(unread).filter(|_| !plan.is_deleted_topic).map(str::to_owned));
         let of_retention = restored_retention::warnings(self.context, &plan, &selected);
         plan.warnings.extend(of_retention);
         TopicName::new(&plan.target).map_err(invalid_name)?;
@@ -372,7 +378,6 @@ impl<'a> Cluster<'a> {
         let image = &versioned.image;
         let metadata_offset = if versioned.zookeeper.is_some() { 0 } else { versioned.end_offset.get() };
         let query = &TrashQuery { metadata_offset, ..query.clone() };
-        let mut listing = TrashListing::default();
         let listings = join_all(image.brokers().map(|it| async move {
             let listed = match it.id == self.context.node {
                 true => self.list_local(query.clone()).await.ok_or(ErrorCode::RequestTimedOut),
@@ -384,15 +389,19 @@ impl<'a> Cluster<'a> {
             };
             (it.id.get(), listed)
         }));
-        let (listings, remote) = tokio::join!(listings, self.broker.data.deleted_remote_entries(query));
-        listing.entries = remote;
+        let (listings, mut listing) = tokio::join!(listings, self.broker.data.deleted_remote_entries(query));
         for (node, listed) in listings {
             match listed {
-                Ok(entries) => listing.entries.extend(entries),
+                Ok(listed) => {
+                    listing.entries.extend(listed.entries);
+                    listing.unread_topics.extend(listed.unread_topics);
+                }
                 Err(ErrorCode::UnsupportedVersion) => listing.outdated.push(node),
                 Err(_) => listing.unreachable.push(node),
             }
         }
+        listing.unread_topics.sort_unstable();
+        listing.unread_topics.dedup();
         let retention =
             image.trash_retention_ms(Layers::defaults().number(TRASH_RETENTION_KEY).unwrap_or(i64::MAX));
         let is_selected = |it: &RestorableTopic| {
@@ -406,7 +415,7 @@ impl<'a> Cluster<'a> {
         listing
     }
 
-    async fn list_local(&self, query: TrashQuery) -> Option<Vec<TrashEntry>> {
+    async fn list_local(&self, query: TrashQuery) -> Option<TrashListing> {
         timeout(LIST_TIMEOUT, self.broker.data.trash_entries(query)).await.ok()
     }
 
@@ -415,7 +424,7 @@ impl<'a> Cluster<'a> {
         image: &Image,
         node: NodeId,
         query: &TrashQuery,
-    ) -> Result<Vec<TrashEntry>, ErrorCode> {
+    ) -> Result<TrashListing, ErrorCode> {
         let request = ListLocalTrash { query: query.clone() };
         let result = self.call_broker(image, node, request, LIST_TIMEOUT).await;
         result.ok_or(ErrorCode::NetworkException)?.map_err(|error| error.code())
@@ -493,6 +502,7 @@ fn visible(ctx: &RequestContext, mut listing: TrashListing) -> TrashListing {
     let is_visible = |name: &str| ctx.authorize_silently(Operation::Describe, Resource::topic(name));
     listing.entries.retain(|it| is_visible(&it.topic));
     listing.deleted_topics.retain(|it| is_visible(&it.topic));
+    listing.unread_topics.retain(|it| is_visible(it));
     listing
 }
 
