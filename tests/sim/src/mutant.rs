@@ -223,6 +223,8 @@ mutants! {
     RolledBackReplicaLeads,
     /// Records that expire on arrival are deleted without a trash entry.
     ArrivalExpiryErased,
+    /// Records that expire early by timestamps of the wrong type are deleted without a trash entry.
+    ProducerTimestampsTrusted,
     /// Records from before a stricter setting are deleted without a trash entry once the change is no longer recent.
     ProtectionsIgnored,
     /// Records that await a compaction count toward `retention.bytes`.

@@ -62,6 +62,7 @@ fn bugs_of_the_safeguards_are_caught() {
         Mutant::RestartedLeaderTrusted,
         Mutant::SharedStorageAssumed,
         Mutant::ArrivalExpiryErased,
+        Mutant::ProducerTimestampsTrusted,
         Mutant::SupersededRecordsCount,
     ];
     assert_caught(&mutants, &campaign(10));

@@ -196,7 +196,7 @@ impl DataPlane {
         plane.tasks.spawn("the log cleaner", maintenance::cleaner::run(plane.clone()));
         plane.tasks.spawn("the disk space monitor", maintenance::disk_space::run(plane.clone()));
         plane.tasks.spawn("trash maintenance", maintenance::trash::run(plane.clone()));
-        plane.tasks.spawn("the comparison of settings", maintenance::peer_basis::run(plane.clone()));
+        plane.tasks.spawn("the comparison of settings", maintenance::peer_compression::run(plane.clone()));
         plane.tasks.spawn("the log directory reporter", maintenance::dir_reports::run(plane.clone()));
         plane.tasks.spawn("the remote log manager", maintenance::remote::run(plane.clone()));
         plane.tasks.spawn(

@@ -5,7 +5,7 @@ pub mod dir_reports;
 pub mod disk_space;
 mod expiry_hold;
 pub mod failed_dirs;
-pub mod peer_basis;
+pub mod peer_compression;
 pub mod periodic;
 pub mod remote;
 mod retention_schedule;

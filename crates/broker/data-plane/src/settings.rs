@@ -56,6 +56,8 @@ pub struct TopicSettings {
     pub is_retention_dynamic: bool,
     /// Whether a rule that deletes records is from this broker's file or the defaults, because the cluster has no agreed settings.
     pub has_unagreed_rule: bool,
+    /// Set unless a dynamic config or a majority of the brokers' files has chosen `CreateTime`. See [`Self::early_expiry`].
+    timestamp_doubt: Option<TrashCause>,
     /// Whether a dynamic config enables its compaction.
     pub is_compaction_dynamic: bool,
     /// The laxer retention and compaction that the metadata has recorded, and the cause for what they would keep.
@@ -139,6 +141,7 @@ impl TopicSettings {
             hold: None,
             is_retention_dynamic: false,
             has_unagreed_rule: false,
+            timestamp_doubt: None,
             is_compaction_dynamic: false,
             earlier: None,
             past: None,
@@ -194,9 +197,17 @@ impl TopicSettings {
         (topic.cleanup.delete && (age.is_some() || bytes.is_some())).then_some(RetentionLimits { age, bytes })
     }
 
-    /// Returns the `retention.ms` under which records can expire on arrival.
+    /// Returns the period for which the arrival of records matters: `retention.ms`, or else `min.compaction.lag.ms`.
     pub fn arrival_retention(&self) -> Option<Duration> {
-        self.topic.retention.filter(|_| self.topic.cleanup.delete)
+        let topic = &self.topic;
+        let lag = || Some(topic.compaction_lag_min).filter(|it| topic.cleanup.compact && !it.is_zero());
+        topic.retention.filter(|_| topic.cleanup.delete).or_else(lag)
+    }
+
+    /// Returns [`removal::Retention::early_expiry`]. The file of the only broker in `image` needs no confirmation.
+    pub fn early_expiry(&self, image: &Image) -> Option<TrashCause> {
+        let has_append_time = self.topic.timestamp_type == TimestampType::LogAppendTime;
+        self.timestamp_doubt.filter(|_| has_append_time || image.brokers().nth(1).is_some())
     }
 
     /// Whether records are deleted only when a mirror's source has deleted them.
@@ -313,11 +324,6 @@ impl SettingsResolver {
             );
         }
         self.differences = differences;
-    }
-
-    /// Whether the agreed timestamp type was not this broker's own at the last [comparison](Self::log_differences).
-    pub fn is_timestamp_type_overridden(&self) -> bool {
-        self.differences.iter().any(|it| it.key == TIMESTAMP_TYPE_KEY)
     }
 
     /// Returns the settings of `topic`.
@@ -465,6 +471,7 @@ impl SettingsResolver {
         settings.is_retention_dynamic = rules.iter().any(|it| it.kind.is_retention() && it.is_dynamic());
         settings.has_unagreed_rule =
             image.settings().agreed().is_empty() && rules.iter().any(|it| !it.is_dynamic());
+        settings.timestamp_doubt = timestamp_doubt(&settings.topic, overrides, &self.layers(image));
         settings.is_compaction_dynamic = rules.iter().any(|it| !it.kind.is_retention() && it.is_dynamic());
         let (layers, (routine, cause)) = (self.layers(image), self.routine_values(image, overrides, change));
         settings.earlier = (routine != uniform::topic_values(overrides, &layers))
@@ -501,6 +508,23 @@ impl SettingsResolver {
     fn layers<'a>(&'a self, image: &'a Image) -> Layers<'a> {
         layers(image, self.node, &self.config.file)
     }
+}
+
+/// Returns the cause for records that expire early by their producers' timestamps, unless those are known to be the right ones.
+/// `doctor` reports it if config files ask for `LogAppendTime`.
+fn timestamp_doubt(topic: &TopicConfig, overrides: &Overrides, layers: &Layers<'_>) -> Option<TrashCause> {
+    let has_append_time = topic.timestamp_type == TimestampType::LogAppendTime;
+    let is_dynamic = overrides.contains_key("message.timestamp.type")
+        || (layers.cluster.contains_key(TIMESTAMP_TYPE_KEY)
+            && !layers.broker.contains_key(TIMESTAMP_TYPE_KEY));
+    if is_dynamic {
+        return has_append_time.then_some(TrashCause::Unconfirmed);
+    }
+    let agreed = layers.agreed.get(TIMESTAMP_TYPE_KEY);
+    if has_append_time || agreed.is_some_and(|it| it.majority_value.is_some()) {
+        return Some(TrashCause::NodeConfigChanged);
+    }
+    agreed.is_none_or(|it| it.is_tentative).then_some(TrashCause::Unconfirmed)
 }
 
 /// Returns the config layers of `node`: the agreed values, its dynamic configs, the cluster-wide defaults and its `file`.

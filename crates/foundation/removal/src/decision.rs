@@ -6,7 +6,7 @@ use model::{MetadataStatus, SHARE_GROUPS_TOPIC, Timestamp, TrashCause, is_plante
 
 use crate::detail::DetailFlag;
 use crate::proposal::{Evidence, FollowerRules, Proposal, Reason, RemoteCopy, Retention, Truncation};
-use crate::retention::{Records, is_older};
+use crate::retention::{Records, RetentionLimits, is_older};
 
 /// Kafka Streams deletes the records of these topics as soon as it has processed them.
 const REPARTITION_SUFFIX: &str = "-repartition";
@@ -203,6 +203,9 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
     {
         return Decision::Trash(reason.with_limits(limits));
     }
+    if let Some(cause) = early_expiry(records, retention, &plausible, time.confirmed) {
+        return exceeded(cause, "exceeded by the producers' timestamps, but not by LogAppendTime");
+    }
     if evidence.metadata == MetadataStatus::Unconfirmed {
         return exceeded(TrashCause::Unconfirmed, "exceeded without a controller");
     }
@@ -210,6 +213,21 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
         return exceeded(TrashCause::Unconfirmed, "exceeded by a new config file without agreed settings");
     }
     ERASE
+}
+
+/// Returns the cause if `limits` remove `records` only because of timestamps that may be of the wrong type.
+fn early_expiry(
+    records: &Records,
+    retention: &Retention,
+    limits: &RetentionLimits,
+    now: Timestamp,
+) -> Option<TrashCause> {
+    let (cause, age) = retention.early_expiry.zip(limits.age)?;
+    let is_early = records.arrived_within(age, now)
+        && !RetentionLimits { age: None, ..*limits }.remove(records, now)
+        && !is_planted!(ProducerTimestampsTrusted);
+    // An arrival also covers the next records, whose timestamps may be current.
+    is_early.then_some(if records.are_backdated(age) { cause } else { TrashCause::Unconfirmed })
 }
 
 /// An uploaded segment can return at any time, but a local one only until local retention removes its successor.

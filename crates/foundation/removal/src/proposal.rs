@@ -78,6 +78,9 @@ pub struct Retention {
     pub overdue: RetentionLimits,
     /// Whether a limit is from a new or changed config file that no agreed settings confirm.
     pub is_unconfirmed: bool,
+    /// Set if the producers' timestamps may not be the ones by which the topic's records should expire: the cause for the
+    /// records that expire earlier by them than by their arrival.
+    pub early_expiry: Option<TrashCause>,
     /// The protections of older records, by past changes and by the last restore.
     pub protections: Vec<Protection>,
     /// The bytes that do not count toward the size limit, because a later compaction may remove them.

@@ -15,6 +15,10 @@ const TIMESTAMPS_IN_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_00
 const ARRIVAL_DIVISOR: i64 = 10;
 /// Two arrivals are at least this fraction of `retention.ms` apart.
 const RESOLUTION_DIVISOR: i64 = 2 * ARRIVAL_DIVISOR;
+/// The bounds of the age that a producer's timestamp may have on arrival without being noted. Within them, it is the
+/// resolution.
+const TOLERANCE_MS_MIN: i64 = 5_000;
+const TOLERANCE_MS_MAX: i64 = 60_000;
 /// The number of arrivals of one log. They span at least three times `retention.ms`.
 const ARRIVALS_MAX: usize = 64;
 
@@ -47,7 +51,8 @@ pub struct Records {
 
 /// The times at which some offsets of a log were produced, where their timestamps do not show that.
 ///
-/// Later offsets were produced later, so one arrival covers a whole backfill. Most logs have none.
+/// Later offsets were produced later, and get another arrival once the last one is 5% of `retention.ms` old. Most logs have
+/// none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Arrivals(Vec<(Offset, Timestamp)>);
 
@@ -66,6 +71,18 @@ impl RetentionLimits {
                 && !records.arrived.is_some_and(|arrived| is_late(records.newest, arrived, *age))
         };
         Self { age: self.age.filter(is_plausible), bytes: self.bytes.filter(|bytes| *bytes >= BYTES_MIN) }
+    }
+}
+
+impl Records {
+    /// Whether the last one may have been produced within `age` before `now`, whatever its timestamp says.
+    pub(crate) fn arrived_within(&self, age: Duration, now: Timestamp) -> bool {
+        self.arrived.is_some_and(|arrived| !is_older(latest_arrival(arrived, age), now, age))
+    }
+
+    /// Whether their timestamps are certainly older than their arrival.
+    pub(crate) fn are_backdated(&self, age: Duration) -> bool {
+        self.arrived.is_some_and(|arrived| elapsed_ms(self.newest, arrived) > tolerance_ms(age))
     }
 }
 
@@ -91,21 +108,28 @@ impl Arrivals {
         self.0.iter().rfind(|(offset, _)| *offset < end).map(|(_, time)| *time)
     }
 
+    /// Returns the first noted offset that may have been produced within `period` before `now`. The arrivals were noted
+    /// under the `retention.ms` of `age`.
+    pub fn first_within(&self, period: Duration, now: Timestamp, age: Duration) -> Option<Offset> {
+        let is_recent = |time: Timestamp| !is_older(latest_arrival(time, age), now, period);
+        self.0.iter().find(|(_, time)| is_recent(*time)).map(|(offset, _)| *offset)
+    }
+
     /// Returns the arrival that records need which are produced at `time`, under the `retention.ms` of `age`. `newest`
     /// is the largest timestamp of their segment, if it has one.
     #[inline]
     pub fn needed(&self, newest: Option<Timestamp>, time: AgreedTime, age: Duration) -> Option<Timestamp> {
-        // Nearly every append returns here, without a division.
-        let half_ms = age.as_secs().saturating_mul(500);
-        if self.0.is_empty() && newest.is_some_and(|it| time.stamp.get().abs_diff(it.get()) < half_ms) {
+        // Nearly every append returns here.
+        let is_current = |it: Timestamp| elapsed_ms(it, time.stamp) <= tolerance_ms(age);
+        if self.0.is_empty() && newest.is_some_and(is_current) {
             return None;
         }
         self.next_arrival(newest, time, age).filter(|it| it.get() > 0 && age >= PLAUSIBLE_RETENTION_MIN)
     }
 
     fn next_arrival(&self, newest: Option<Timestamp>, time: AgreedTime, age: Duration) -> Option<Timestamp> {
-        let (age_ms, last) = (millis(age), self.0.last().map(|(_, time)| *time));
-        let resolution_ms = age_ms / RESOLUTION_DIVISOR;
+        let (age_ms, resolution_ms) = (millis(age), resolution_ms(age));
+        let last = self.0.last().map(|(_, time)| *time);
         let Some(newest) = newest else {
             // The arrival replaces their timestamps, so it must not be too early.
             return last
@@ -120,15 +144,16 @@ impl Arrivals {
         };
         // An arrival in the future is from a clock that was ahead, and must not apply to these records.
         let is_last_wrong = last.is_some_and(|last| elapsed_ms(presumed, last) > resolution_ms);
-        let is_uncovered = elapsed_ms(newest, now) > age_ms - resolution_ms
-            && last.is_none_or(|last| !is_late(newest, last, age));
+        let is_uncovered = elapsed_ms(newest, now) > tolerance_ms(age)
+            && last.is_none_or(|last| elapsed_ms(last, now) > resolution_ms);
         (is_last_wrong || is_uncovered).then_some(now)
     }
 
     /// Adds that `offset` was produced at `time`.
     pub fn push(&mut self, offset: Offset, time: Timestamp) {
         if self.0.len() == ARRIVALS_MAX {
-            self.0.remove(0);
+            // The first one still shows that a long backfill has expired on arrival.
+            self.0.remove(1);
         }
         self.0.push((offset, time));
     }
@@ -138,15 +163,32 @@ fn is_late(newest: Timestamp, arrived: Timestamp, age: Duration) -> bool {
     elapsed_ms(newest, arrived) > millis(age) - millis(age) / ARRIVAL_DIVISOR
 }
 
+/// Returns the time until which `arrived` covers the records that are produced after it.
+fn latest_arrival(arrived: Timestamp, age: Duration) -> Timestamp {
+    Timestamp::new(arrived.get().saturating_add(resolution_ms(age)))
+}
+
+#[inline]
+fn resolution_ms(age: Duration) -> i64 {
+    millis(age) / RESOLUTION_DIVISOR
+}
+
+#[inline]
+fn tolerance_ms(age: Duration) -> i64 {
+    resolution_ms(age).clamp(TOLERANCE_MS_MIN, TOLERANCE_MS_MAX).min(millis(age) / 2)
+}
+
 /// Whether more than `age` has passed between `time` and `now`.
 pub fn is_older(time: Timestamp, now: Timestamp, age: Duration) -> bool {
     elapsed_ms(time, now) > millis(age)
 }
 
+#[inline]
 fn elapsed_ms(from: Timestamp, to: Timestamp) -> i64 {
     to.get().saturating_sub(from.get())
 }
 
+#[inline]
 fn millis(age: Duration) -> i64 {
     i64::try_from(age.as_millis()).unwrap_or(i64::MAX)
 }

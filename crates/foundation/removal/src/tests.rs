@@ -147,7 +147,7 @@ fn records_that_expire_on_arrival_are_not_erased() {
 
 #[test]
 fn few_arrivals_cover_all_late_records_and_no_others() {
-    for (lag, count_max) in [(0, 0), (HOUR / 2, 0), (HOUR, 11), (99 * HOUR, 1)] {
+    for (lag, count_max) in [(0, 0), (60_000, 0), (HOUR / 2, 20), (HOUR, 20), (99 * HOUR, 20)] {
         let mut arrivals = Arrivals::default();
         for second in 0..3_600 {
             let (offset, now, newest) =
@@ -157,9 +157,39 @@ fn few_arrivals_cover_all_late_records_and_no_others() {
             }
             let records = Records { newest, arrived: arrivals.before(offset.next()), ..aged(0) };
             assert_eq!(retention(Some(HOUR), None).limits.plausible_for(&records).age.is_none(), lag >= HOUR);
+            assert_eq!(records.arrived_within(AGE, ago(-HOUR - second * 1_000)), count_max > 0);
         }
         assert!(arrivals.all().len() <= count_max, "{lag}");
     }
+}
+
+#[test]
+fn the_start_of_a_long_backfill_keeps_its_arrival() {
+    let mut arrivals = Arrivals::default();
+    (0..1_000).for_each(|hour| arrivals.push(Offset::new(hour), ago(-hour * HOUR)));
+    assert_eq!(arrivals.before(Offset::new(500)), Some(ago(0)));
+    assert_eq!(arrivals.first_within(AGE, ago(-1_000 * HOUR), AGE), Some(Offset::new(999)));
+    assert_eq!(arrivals.first_within(AGE, ago(-1_001 * HOUR), AGE), None);
+}
+
+#[test]
+fn timestamps_in_doubt_erase_nothing_before_the_retention_has_passed_since_the_arrival() {
+    let doubted = |bytes| Retention {
+        early_expiry: Some(TrashCause::NodeConfigChanged),
+        ..retention(Some(100 * HOUR), bytes)
+    };
+    let arrived = |hours| Records { arrived: Some(ago(hours * HOUR)), ..aged(104 * HOUR) };
+    let outcome = |records, retention: &Retention| {
+        let disposal = decide(Proposal::Retention { records, retention }, &SOUND).disposal();
+        disposal.expect("they have expired").reason().map(|it| it.cause)
+    };
+    assert_eq!(outcome(arrived(50), &doubted(None)), Some(TrashCause::NodeConfigChanged));
+    assert_eq!(outcome(arrived(103), &doubted(None)), Some(TrashCause::NodeConfigChanged));
+    assert_eq!(outcome(arrived(104), &doubted(None)), Some(TrashCause::Unconfirmed));
+    assert_eq!(outcome(arrived(106), &doubted(None)), None);
+    assert_eq!(outcome(aged(104 * HOUR), &doubted(None)), None);
+    assert_eq!(outcome(arrived(50), &doubted(Some(5_000))), None);
+    assert_eq!(outcome(arrived(50), &retention(Some(100 * HOUR), None)), None);
 }
 
 #[test]

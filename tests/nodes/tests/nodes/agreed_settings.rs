@@ -17,6 +17,8 @@ const TOPIC: i8 = 2;
 const EARLIEST: i64 = -2;
 const MINUTE: &str = "log.retention.minutes=1";
 const UNLIMITED: &str = "log.retention.ms=-1";
+const APPEND_TIME: &str = "log.message.timestamp.type=LogAppendTime";
+const CLEANS: &str = "log.cleaner.backoff.ms=1000";
 const BRIEF: &str = "log.trash.retention.ms=60000";
 
 fn file(lines: &str) -> &'static str {
@@ -207,6 +209,63 @@ fn late_retention_uses_the_trash_only_for_records_from_before_the_change() {
             write(&cluster, 1).await;
             sleep(Duration::from_secs(70)).await;
             assert_eq!(outcome(&cluster, 1).await, (2, String::new()), "{key}");
+        });
+    }
+}
+
+/// Starts broker 1, whose file lacks `LogAppendTime`, with a topic `t`. The timestamps of `records` writes are 60 s old.
+async fn start_without_append_time(configs: &[(&str, &str)], records: usize) -> Cluster {
+    let cluster = Cluster::start_configured(1, 1, file(CLEANS)).await;
+    let client = cluster.client(1).await;
+    create_on(&client, "t", &[1], configs).await;
+    sleep(Duration::from_secs(60)).await;
+    for _ in 0..records {
+        write(&cluster, 1).await;
+    }
+    cluster
+}
+
+#[test]
+fn records_from_a_first_broker_without_append_time_are_not_erased_by_their_timestamps() {
+    // Without a third broker, the first one's value stays in effect.
+    for (corrects_file, size, leader) in [(true, 1, 1), (false, 2, 1), (false, 2, 2), (false, 3, 3)] {
+        run(async {
+            let mut cluster = start_without_append_time(&[("retention.ms", "120000")], 1).await;
+            if corrects_file {
+                restart(&mut cluster, 1, APPEND_TIME).await;
+            }
+            for id in 2..=size {
+                cluster.replace_disk(id, formatted(id));
+                boot(&mut cluster, id, APPEND_TIME).await;
+            }
+            let client = cluster.client(leader).await;
+            reassign(&client, "t", &[leader]).await;
+            wait_for_isr(&client, "t", &format!("{leader} [{leader}]")).await;
+            let (start, entries) = outcome(&cluster, leader).await;
+            assert_eq!(start, 1, "{size} {leader}");
+            assert!(entries.contains(&format!("{leader} node-config-changed 0..1")), "{size}: {entries}");
+        });
+    }
+}
+
+#[test]
+fn the_compaction_lag_counts_from_the_arrival_of_records_whose_timestamps_are_in_doubt() {
+    for (has_peer, expected) in [(false, 2), (true, 3)] {
+        run(async {
+            let configs = [
+                ("cleanup.policy", "compact"),
+                ("internal.segment.bytes", "100"),
+                ("min.compaction.lag.ms", "120000"),
+            ];
+            let mut cluster = start_without_append_time(&configs, 3).await;
+            if has_peer {
+                cluster.replace_disk(2, formatted(2));
+                boot(&mut cluster, 2, APPEND_TIME).await;
+            }
+            sleep(Duration::from_secs(90)).await;
+            assert_eq!(read(&cluster, &[1], "t").await.len(), expected);
+            sleep(Duration::from_secs(60)).await;
+            assert_eq!(read(&cluster, &[1], "t").await.len(), 2);
         });
     }
 }

@@ -40,6 +40,8 @@ pub struct ExpiringWriter {
     pub last_value: u64,
     /// Whether its timestamps are in seconds by mistake.
     pub uses_seconds: bool,
+    /// The age of its timestamps.
+    pub backdating: Duration,
 }
 
 impl ExpiringWriter {
@@ -80,7 +82,8 @@ impl ExpiringWriter {
     fn next_batch(&mut self) -> Bytes {
         self.last_value += 1;
         let (value, wall) = (self.last_value.to_be_bytes(), self.recorder.wall());
-        let timestamp = if self.uses_seconds { Timestamp::new(wall.get() / 1_000) } else { wall };
+        let millis = wall.get() - self.backdating.as_millis() as i64;
+        let timestamp = Timestamp::new(if self.uses_seconds { millis / 1_000 } else { millis });
         let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(-1));
         let (key, value) = (Some(b"k".as_slice()), Some(value.as_slice()));
         builder.push(&NewRecord { timestamp, key, value, headers: &[] });

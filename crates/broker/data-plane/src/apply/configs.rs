@@ -25,9 +25,6 @@ impl MetadataApplier {
         let settings = self.settings.for_topic(image, topic.name.as_str());
         let are_new = self.plane.progress.borrow().has_caught_up;
         self.infer_basis(id, &settings).await;
-        if self.settings.is_timestamp_type_overridden() {
-            self.plane.trash.history.observe_overridden_type(id, &settings);
-        }
         if !are_new {
             self.plane.trash.history.add_existing(id, &settings);
         }

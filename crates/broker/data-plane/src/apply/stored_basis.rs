@@ -27,9 +27,11 @@ impl MetadataApplier {
         let sets = |resource, key| image.configs(&resource).is_some_and(|it| it.contains_key(key));
         let is_type_dynamic =
             sets(topic, "message.timestamp.type") || sets(ConfigResource::all_brokers(), TIMESTAMP_TYPE_KEY);
-        match header {
-            Some(header) => history.infer_basis(id, settings, &header, is_type_dynamic),
-            None => history.note_empty(id, image.brokers().nth(1).is_some()),
+        if let Some(header) = &header {
+            history.infer_basis(id, settings, header, is_type_dynamic);
+        }
+        if image.brokers().nth(1).is_none() {
+            history.renew_unconfirmed(id, settings, header.as_ref());
         }
     }
 

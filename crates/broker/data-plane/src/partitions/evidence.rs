@@ -69,15 +69,17 @@ impl PlaneState {
     pub fn retention(&self, key: PartitionKey, settings: &TopicSettings) -> Retention {
         let change = self.trash.observe(key.0, settings);
         let limits = settings.retention().unwrap_or_default();
+        let image = &self.options.published.get().image;
         let may_be_enlarged = limits.bytes.is_some()
-            && self.trash.history.peer_basis().compression != PeerComparison::Equal
-            && may_compress_differently(&self.options.published.get().image);
+            && self.trash.history.peer_compression() != PeerComparison::Equal
+            && may_compress_differently(image);
         Retention {
             limits,
             // See `protections`. A change stays recent while the trash is off.
             change: change.retention.filter(|_| !self.trash.retention().is_zero()),
             overdue: settings.overdue,
             is_unconfirmed: change.is_unconfirmed || may_be_enlarged,
+            early_expiry: settings.early_expiry(image),
             protections: self.protections(key, settings),
             ..Retention::default()
         }

@@ -38,8 +38,7 @@ use records::codec::Codec;
 use removal::{Detail, DetailFlag, Protection};
 
 use crate::settings::TopicSettings;
-use crate::trash::history::basis::Unproven;
-pub use crate::trash::history::basis::{PeerBasis, PeerComparison};
+pub use crate::trash::history::basis::PeerComparison;
 
 const FILE_NAME: &str = "kastle-deletion-settings";
 const UNCONFIRMED_LINE: &str = "unconfirmed\n";
@@ -68,8 +67,6 @@ struct TopicHistory {
     /// Whether the log start offset of a mirror's source replaces retention. No controller records a promotion during an
     /// upgrade from release 0.4.
     follows_source: bool,
-    /// Set until the brokers' timestamp types have been compared.
-    unproven: Option<Unproven>,
 }
 
 /// The changes of one topic that are no longer recent, merged into one.
@@ -111,7 +108,7 @@ struct HistoryState {
     /// The codec of each topic with a size limit before the upgrade from release 0.4, and the time since which later batches
     /// are compared with it.
     earlier_codecs: BTreeMap<TopicId, (Codec, Millis)>,
-    peer_basis: PeerBasis,
+    peer_compression: PeerComparison,
     is_dirty: bool,
 }
 
@@ -203,14 +200,7 @@ impl SettingsHistory {
             let change = (TrashCause::from_name(cause)?, clock.now());
             Some((
                 id.parse::<TopicId>().ok()?,
-                TopicHistory {
-                    current,
-                    earlier,
-                    change,
-                    is_from_file: true,
-                    follows_source: false,
-                    unproven: None,
-                },
+                TopicHistory { current, earlier, change, is_from_file: true, follows_source: false },
             ))
         };
         let mut topics: BTreeMap<TopicId, TopicHistory> = BTreeMap::new();
@@ -275,7 +265,6 @@ impl SettingsHistory {
             change,
             is_from_file: false,
             follows_source,
-            unproven: Some(Unproven::New),
         });
         if history.follows_source && !follows_source {
             history.earlier.0[..2].fill(None);
@@ -304,7 +293,7 @@ impl SettingsHistory {
         (history.current, history.earlier, history.is_from_file) =
             (current, history.earlier.laxest(current), false);
         state.is_dirty |= known.is_none_or(|it| it.current != current);
-        if let Some(cause) = history.apply_peers(state.peer_basis, now) {
+        if let Some(cause) = history.apply_peers(state.peer_compression, now) {
             state.unreported.extend((cause == TrashCause::NodeConfigChanged).then_some(topic));
             state.is_dirty = true;
         }

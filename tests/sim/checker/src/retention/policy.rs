@@ -20,6 +20,8 @@ pub struct RetentionPolicy {
     periods: Vec<Period>,
     /// The time from which any record may be missing from the topic.
     rolled_back: Option<Millis>,
+    /// The time by which records may leave the topic early, because their timestamps are of the wrong type.
+    backdating: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -48,7 +50,13 @@ impl RetentionPolicy {
             erases: Window::default(),
             protected_until: Millis::default(),
         };
-        Self { periods: vec![period], rolled_back: None }
+        Self { periods: vec![period], rolled_back: None, backdating: Duration::ZERO }
+    }
+
+    /// Lets records expire earlier by `backdating`, but only into the trash.
+    #[must_use]
+    pub fn with_backdating(self, backdating: Duration) -> Self {
+        Self { backdating, ..self }
     }
 
     /// Returns the latest retention.
@@ -89,25 +97,34 @@ impl RetentionPolicy {
     }
 
     pub(super) fn expires_at(&self, sent: Millis) -> Millis {
-        sent.after(self.retention())
+        sent.after(self.retention().saturating_sub(self.backdating))
     }
 
     /// Returns the earliest time at which a record may be unserved.
     pub(super) fn removable_from(&self, sent: Millis) -> Millis {
-        let expiry = self.earliest(sent, |period| Some(period.removes)).expect("the last period has no end");
+        let expiry = self
+            .earliest(sent, self.backdating, |period| Some(period.removes))
+            .expect("the last period has no end");
         self.rolled_back.map_or(expiry, |at| at.min(expiry))
     }
 
     /// Returns the earliest time at which a node may erase a record without the trash.
     pub(super) fn erasable_from(&self, sent: Millis, acked: Millis) -> Option<Millis> {
-        self.earliest(sent, |period| (period.protected_until <= acked).then_some(period.erases))
-            .filter(|_| !self.expires_on_arrival())
+        self.earliest(sent, Duration::ZERO, |period| {
+            (period.protected_until <= acked).then_some(period.erases)
+        })
+        .filter(|_| !self.expires_on_arrival())
     }
 
-    fn earliest(&self, sent: Millis, window_of: impl Fn(&Period) -> Option<Window>) -> Option<Millis> {
+    fn earliest(
+        &self,
+        sent: Millis,
+        early_by: Duration,
+        window_of: impl Fn(&Period) -> Option<Window>,
+    ) -> Option<Millis> {
         let times = self.periods.iter().filter_map(|period| {
             let window = window_of(period)?;
-            let time = sent.after(period.retention.saturating_sub(TOLERANCE)).max(window.from);
+            let time = sent.after(period.retention.saturating_sub(early_by + TOLERANCE)).max(window.from);
             window.until.is_none_or(|until| time <= until).then_some(time)
         });
         times.min()

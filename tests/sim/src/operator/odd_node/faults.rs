@@ -44,6 +44,9 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(20);
 const OUTDATED_RETENTION: Duration = Duration::from_secs(30);
 /// The retention after it is lowered. Records expire by it only when the change is no longer recent.
 const LOWERED_RETENTION: Duration = TRASH_RETENTION.saturating_add(Duration::from_secs(10));
+/// The retention of a topic with old timestamps, and their age on arrival.
+const BACKDATED_RETENTION: Duration = Duration::from_secs(60);
+const BACKDATING: Duration = Duration::from_secs(40);
 /// Time limit for a config change while one node is isolated.
 const ALTER_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -76,6 +79,7 @@ impl OddNodeRun<'_> {
                 Box::pin(self.continue_with(None)).await
             }
             OddFault::ExpiredOnArrival => Box::pin(self.write_expired_records()).await,
+            OddFault::TimestampTypeCorrected => Box::pin(self.correct_timestamp_type(node)).await,
         }
     }
 
@@ -325,6 +329,22 @@ impl OddNodeRun<'_> {
         self.operator.pause(1_000, 4_000).await;
         self.topic(&name).writer.abort();
         Ok(())
+    }
+
+    async fn correct_timestamp_type(&mut self, node: NodeId) -> Step {
+        let name = format!("backdated{}", self.topics.len());
+        let options =
+            TopicOptions { backdating: BACKDATING, ..TopicOptions::with_retention(BACKDATED_RETENTION) };
+        self.create_topic(&name, options).await?;
+        self.operator.pause(3_000, 6_000).await;
+        self.topic(&name).writer.abort();
+        let change = [("message.timestamp.type", Some("LogAppendTime"))];
+        if !self.operator.alter(Some(name.as_str()), &change).await {
+            return Err(format!("cannot alter {name} in a healthy cluster"));
+        }
+        Box::pin(self.move_replicas(node)).await;
+        self.await_expiry(self.operator.now().after(BACKDATED_RETENTION.saturating_sub(BACKDATING)), None)
+            .await
     }
 
     /// Starts the odd node, which must join all its ISRs.

@@ -44,6 +44,8 @@ pub(super) struct TopicOptions {
     /// Replaces the `min.insync.replicas` of 2.
     pub(super) min_insync: Option<i16>,
     pub(super) uses_seconds: bool,
+    /// The age of its timestamps on arrival.
+    pub(super) backdating: Duration,
     pub(super) retention_bytes: Option<u64>,
 }
 
@@ -67,8 +69,16 @@ impl OddNodeRun<'_> {
 
     /// Creates a topic, and starts its producer.
     pub(super) async fn create_topic(&mut self, name: &str, options: TopicOptions) -> Step {
-        let TopicOptions { retention, config, is_tiered, flushes, min_insync, uses_seconds, retention_bytes } =
-            options;
+        let TopicOptions {
+            retention,
+            config,
+            is_tiered,
+            flushes,
+            min_insync,
+            uses_seconds,
+            backdating,
+            retention_bytes,
+        } = options;
         let plan =
             TopicPlan { partitions: 1, tiered: is_tiered, flushes, retention_bytes, ..TopicPlan::standard() };
         let plan = TopicPlan { min_insync: min_insync.unwrap_or(plan.min_insync), ..plan };
@@ -88,7 +98,8 @@ impl OddNodeRun<'_> {
         let number = self.topics.len() as u64 + 1;
         let (client, recorder) = self.operator.workload.client(&format!("c{number}"));
         recorder.topic(name, &plan);
-        let history = Rc::new(RefCell::new(RetentionHistory::new(RetentionPolicy::new(retention))));
+        let policy = RetentionPolicy::new(retention).with_backdating(backdating);
+        let history = Rc::new(RefCell::new(RetentionHistory::new(policy)));
         let writer = ExpiringWriter {
             name: name.to_owned(),
             client,
@@ -97,6 +108,7 @@ impl OddNodeRun<'_> {
             start_time: self.operator.cluster.start_time,
             last_value: number << 32,
             uses_seconds,
+            backdating,
         };
         if !is_compacted {
             self.watcher.add(name, history.clone());

@@ -16,6 +16,7 @@ use log::cleaner::{
     CleanedSegment, CleanerError, CleanerLimits, CleanerPass, CleanerStats, CleanerStep, CompactionConfig,
 };
 use log::deletion_hold::DeletionKind;
+use metadata::Image;
 use model::{AgreedTime, Offset};
 use removal::{Proposal, decide};
 use tokio::time::Instant;
@@ -73,7 +74,13 @@ async fn run_pass(
         return if may_retry { PassOutcome::Aborted } else { handle_log_error(partition, &error) };
     }
     let (owner, time) = (partition.clone(), plane.options.clock.agreed());
-    match plane.options.blocking.run(move || begin(&owner, plan, horizon, limits, time)).await {
+    let metadata = plane.options.published.get();
+    match plane
+        .options
+        .blocking
+        .run(move || begin(&metadata.image, &owner, plan, horizon, limits, time))
+        .await
+    {
         Ok(Some((cleaning, rules))) => run_steps(plane, partition, cleaning, rules, throttle).await,
         Ok(None) => PassOutcome::Aborted,
         Err(error) => handle_log_error(partition, &error),
@@ -167,6 +174,7 @@ fn is_compacted_by(partition: &Partition, rules: CompactionConfig) -> bool {
 
 /// Starts a pass if the log is still due. Also returns the settings that it applies.
 fn begin(
+    image: &Image,
     partition: &Partition,
     plan: PassPlan,
     horizon: Offset,
@@ -175,7 +183,8 @@ fn begin(
 ) -> Result<Option<(CleanerPass, CompactionConfig)>, LogError> {
     let mut state = partition.peek();
     let time = AgreedTime { confirmed: time.confirmed.min(plan.time), ..time };
-    let Some(cleanable) = find_cleanable(&mut state, plan.from, plan.removal.end, time.confirmed)? else {
+    let Some(cleanable) = find_cleanable(image, &mut state, plan.from, plan.removal.end, time.confirmed)?
+    else {
         return Ok(None);
     };
     if !size_limit::is_due(&state, cleanable)

@@ -18,7 +18,7 @@ use crate::FaultKind;
 use crate::maintenance::retention_schedule::is_overdue;
 use crate::partitions::removal_facts::purged_end;
 use crate::tests::{Harness, TOPIC, batch, change_leader, disk, partition, run, topic};
-use crate::trash::{PeerBasis, PeerComparison, SettingsHistory};
+use crate::trash::{PeerComparison, SettingsHistory};
 
 fn write_expired_record(disk: &MemDisk) {
     write_segment(disk, &batch(Timestamp::new(1), "v"));
@@ -217,12 +217,7 @@ fn size_retention_erases_only_once_another_broker_is_known_to_compress_equally()
             let mut harness = Harness::open_configured(&disk(), "log.retention.bytes=1000").await;
             let register = |broker_id| RegisterBrokerRecord { broker_id, ..Default::default() }.into();
             harness.apply_records((1..=brokers).map(register).collect()).await;
-            harness
-                .data
-                .plane
-                .trash
-                .history
-                .replace_peer_basis(PeerBasis { compression: peers, ..PeerBasis::default() });
+            harness.data.plane.trash.history.replace_peer_compression(peers);
             harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
             let replica = harness.data.plane.partitions().remove(0);
             let retention = harness.data.plane.retention(replica.key, &replica.peek().settings);
@@ -231,10 +226,7 @@ fn size_retention_erases_only_once_another_broker_is_known_to_compress_equally()
 
             let plane = &harness.data.plane;
             let cause_after = |later| {
-                plane
-                    .trash
-                    .history
-                    .replace_peer_basis(PeerBasis { compression: later, ..PeerBasis::default() });
+                plane.trash.history.replace_peer_compression(later);
                 plane.retention(replica.key, &replica.peek().settings).change.map(|(_, reason)| reason.cause)
             };
             assert_eq!(cause_after(PeerComparison::Equal), cause, "a correction ends the protection");
@@ -245,41 +237,37 @@ fn size_retention_erases_only_once_another_broker_is_known_to_compress_equally()
 }
 
 #[test]
-fn a_timestamp_type_that_differs_between_brokers_counts_as_a_new_age_limit_also_for_a_later_topic() {
-    let differs = PeerComparison::Differs(model::NodeId::new(2));
-    for (timestamp_type, expected) in [
-        (PeerComparison::Unavailable, None),
-        (PeerComparison::Denied(model::NodeId::new(2)), Some((None, TrashCause::Unconfirmed))),
-        (differs, Some((None, TrashCause::NodeConfigChanged))),
+fn the_producers_timestamps_are_in_doubt_unless_create_time_is_confirmed() {
+    use TrashCause::{NodeConfigChanged, Unconfirmed};
+    let agreed = |value: &str, is_tentative, majority_value: Option<&str>| {
+        let (value, majority_value) = (value.to_owned(), majority_value.map(str::to_owned));
+        Some(AgreedValue { value, is_tentative, majority_value, ..AgreedValue::default() })
+    };
+    for (brokers, agreed, topic_config, expected) in [
+        (1, None, None, None),
+        (2, None, None, Some(Unconfirmed)),
+        (2, None, Some("CreateTime"), None),
+        (1, agreed("CreateTime", true, None), None, None),
+        (2, agreed("CreateTime", true, None), None, Some(Unconfirmed)),
+        (2, agreed("CreateTime", true, Some("LogAppendTime")), None, Some(NodeConfigChanged)),
+        (2, agreed("CreateTime", false, None), None, None),
+        (2, agreed("CreateTime", false, None), Some("LogAppendTime"), Some(Unconfirmed)),
+        (1, agreed("LogAppendTime", true, None), None, Some(NodeConfigChanged)),
     ] {
         run(async {
             let mut harness = Harness::open_configured(&disk(), "").await;
-            let plane = harness.data.plane.clone();
-            plane.trash.history.replace_peer_basis(PeerBasis { timestamp_type, ..PeerBasis::default() });
-            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
-            plane.trash.history.replace_peer_basis(PeerBasis::default());
-            let replica = plane.partitions().remove(0);
-            let change = plane.retention(replica.key, &replica.peek().settings).change;
-            assert_eq!(change.map(|(earlier, reason)| (earlier.age, reason.cause)), expected);
-        });
-    }
-}
-
-#[test]
-fn an_agreement_that_ends_the_create_time_of_this_brokers_file_counts_as_a_new_age_limit() {
-    for (file, expected) in [
-        ("", Some((None, TrashCause::NodeConfigChanged))),
-        ("log.message.timestamp.type=LogAppendTime", None),
-    ] {
-        run(async {
-            let mut harness = Harness::open_configured(&disk(), file).await;
-            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
-            let value = AgreedValue { value: "LogAppendTime".to_owned(), ..AgreedValue::default() };
-            let agreed: AgreedValues = [("log.message.timestamp.type".to_owned(), value)].into();
-            harness.apply_records(vec![(&agreed).into()]).await;
+            let register = |broker_id| RegisterBrokerRecord { broker_id, ..Default::default() }.into();
+            let mut records: Vec<_> = (1..=brokers).map(register).collect();
+            let values = agreed.iter().map(|it| ("log.message.timestamp.type".to_owned(), it.clone()));
+            records.push((&values.collect::<AgreedValues>()).into());
+            let (resource_name, name) = ("t".to_owned(), "message.timestamp.type".to_owned());
+            let value = topic_config.map(str::to_owned);
+            let config = ConfigRecord { resource_type: 2, resource_name, name, value }.into();
+            records.extend([topic(TOPIC, "t"), config, partition(TOPIC, 0, &[1], 1)]);
+            harness.apply_records(records).await;
             let replica = harness.data.plane.partitions().remove(0);
-            let change = harness.data.plane.retention(replica.key, &replica.peek().settings).change;
-            assert_eq!(change.map(|(earlier, reason)| (earlier.age, reason.cause)), expected, "{file}");
+            let actual = harness.data.plane.retention(replica.key, &replica.peek().settings).early_expiry;
+            assert_eq!(actual, expected, "{brokers} {agreed:?} {topic_config:?}");
         });
     }
 }
@@ -386,28 +374,30 @@ fn the_newest_batch_shows_the_timestamp_type_that_0_4_did_not_store() {
 }
 
 #[test]
-fn the_limits_of_an_empty_topic_are_new_after_the_upgrade_from_0_4_unless_a_peer_confirms_them() {
-    for (brokers, timestamp_type, expected) in [
-        (1, PeerComparison::Unknown, Some((None, None, TrashCause::Unconfirmed))),
-        (2, PeerComparison::Unavailable, Some((None, Some(2_000), TrashCause::Unconfirmed))),
-        (2, PeerComparison::Equal, None),
+fn a_single_broker_treats_the_limits_as_new_whose_basis_no_batch_of_0_4_shows() {
+    let (empty, zipped) = (Vec::new(), one_record(0, Codec::Gzip).to_vec());
+    for (brokers, segment, compression, expected) in [
+        (1, &empty, "producer", Some((None, None, TrashCause::Unconfirmed))),
+        (2, &empty, "producer", None),
+        (1, &zipped, "producer", None),
+        (1, &zipped, "gzip", Some((Some(Duration::from_secs(5)), None, TrashCause::Unconfirmed))),
+        (2, &zipped, "gzip", None),
     ] {
         run(async {
-            let file = "log.retention.ms=5000\nlog.retention.bytes=2000";
-            let mut harness = Harness::open_configured(&disk_of_0_4(&[], "5000,2000,-1,-1"), file).await;
+            let file =
+                format!("log.retention.ms=5000\nlog.retention.bytes=2000\ncompression.type={compression}");
+            let mut harness = Harness::open_configured(&disk_of_0_4(segment, "5000,2000,-1,-1"), &file).await;
             let register = |broker_id| RegisterBrokerRecord { broker_id, ..Default::default() }.into();
             let records =
                 (1..=brokers).map(register).chain([topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]);
             harness.apply_records(records.collect()).await;
-            harness
-                .data
-                .plane
-                .trash
-                .history
-                .replace_peer_basis(PeerBasis { timestamp_type, ..PeerBasis::default() });
             let replica = harness.data.plane.partitions().remove(0);
             let change = harness.data.plane.retention(replica.key, &replica.peek().settings).change;
-            assert_eq!(change.map(|(it, reason)| (it.age, it.bytes, reason.cause)), expected);
+            assert_eq!(
+                change.map(|(it, reason)| (it.age, it.bytes, reason.cause)),
+                expected,
+                "{brokers} {compression}"
+            );
         });
     }
 }

@@ -8,7 +8,7 @@ use records::codec::Codec;
 use super::{AGE, SIZE, SettingsHistory, TopicHistory};
 use crate::settings::TopicSettings;
 
-/// Some settings of the other brokers, compared with this broker's while any broker may apply its own.
+/// The compression of the other brokers, compared with this broker's while any broker may apply its own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PeerComparison {
     /// No comparison has run.
@@ -16,56 +16,21 @@ pub enum PeerComparison {
     Unknown,
     /// A live broker, or every other one, has not stated its settings.
     Unavailable,
-    /// This broker denies the request for them.
-    Denied(NodeId),
     /// All compared brokers have the same.
     Equal,
     /// This broker has others.
     Differs(NodeId),
 }
 
-/// The comparisons of the settings on which each retention limit depends.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PeerBasis {
-    /// For `retention.ms`.
-    pub timestamp_type: PeerComparison,
-    /// For `retention.bytes`.
-    pub compression: PeerComparison,
-}
-
-/// The reason why no batch shows a topic's earlier timestamp type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unproven {
-    /// Its logs were empty at the upgrade from release 0.4.
-    Empty,
-    /// This broker had no history of it.
-    New,
-}
-
 impl TopicHistory {
-    /// Treats each limit as if it had just been set, if its basis may differ between the brokers. Returns the cause if that
-    /// is a change.
-    pub(super) fn apply_peers(&mut self, peers: PeerBasis, now: Millis) -> Option<TrashCause> {
-        let of_size = match peers.compression {
+    /// Treats the size limit as if it had just been set, if the compression may differ between the brokers. Returns the cause
+    /// if that is a change.
+    pub(super) fn apply_peers(&mut self, peers: PeerComparison, now: Millis) -> Option<TrashCause> {
+        match peers {
             PeerComparison::Unknown | PeerComparison::Equal => None,
-            PeerComparison::Unavailable | PeerComparison::Denied(_) => {
-                self.renew_limit(SIZE, TrashCause::Unconfirmed, now)
-            }
+            PeerComparison::Unavailable => self.renew_limit(SIZE, TrashCause::Unconfirmed, now),
             PeerComparison::Differs(_) => self.renew_limit(SIZE, TrashCause::NodeConfigChanged, now),
-        };
-        // Nearly all topics have an age limit, which must free space beside a broker that cannot be compared. So that
-        // concerns only those without a batch that shows their timestamp type.
-        let of_age = match (peers.timestamp_type, self.unproven) {
-            (PeerComparison::Differs(_), _) => self.renew_limit(AGE, TrashCause::NodeConfigChanged, now),
-            (PeerComparison::Denied(_), Some(_)) | (PeerComparison::Unavailable, Some(Unproven::Empty)) => {
-                self.renew_limit(AGE, TrashCause::Unconfirmed, now)
-            }
-            _ => None,
-        };
-        if peers.timestamp_type != PeerComparison::Unknown {
-            self.unproven = None;
         }
-        of_age.or(of_size)
     }
 
     fn renew_limit(&mut self, limit: usize, cause: TrashCause, now: Millis) -> Option<TrashCause> {
@@ -87,14 +52,14 @@ impl SettingsHistory {
     }
 
     /// Returns the result of the last comparison.
-    pub fn peer_basis(&self) -> PeerBasis {
-        self.lock().peer_basis
+    pub fn peer_compression(&self) -> PeerComparison {
+        self.lock().peer_compression
     }
 
     /// Applies the result of a comparison to all topics, including later ones. Returns the previous result.
-    pub fn replace_peer_basis(&self, peers: PeerBasis) -> PeerBasis {
+    pub fn replace_peer_compression(&self, peers: PeerComparison) -> PeerComparison {
         let (now, state) = (self.clock.now(), &mut *self.lock());
-        let earlier = std::mem::replace(&mut state.peer_basis, peers);
+        let earlier = std::mem::replace(&mut state.peer_compression, peers);
         if earlier == peers {
             return earlier;
         }
@@ -139,17 +104,18 @@ impl SettingsHistory {
         state.is_dirty = true;
     }
 
-    /// Notes that such a topic has no batch. Unless it `has_peers` to compare with, its retention limits count as new.
-    pub fn note_empty(&self, topic: TopicId, has_peers: bool) {
+    /// Treats the retention limits of such a topic as new, as far as its `newest` batch does not show their basis and no
+    /// other broker can confirm it. No batch shows a compression level.
+    pub fn renew_unconfirmed(&self, topic: TopicId, settings: &TopicSettings, newest: Option<&BatchHeader>) {
         let (now, state) = (self.clock.now(), &mut *self.lock());
         let Some(history) = state.topics.get_mut(&topic) else { return };
-        if has_peers {
-            history.unproven = Some(Unproven::Empty);
-        } else {
+        if newest.is_none() {
             history.renew_limit(AGE, TrashCause::Unconfirmed, now);
-            history.renew_limit(SIZE, TrashCause::Unconfirmed, now);
-            state.is_dirty = true;
         }
+        if newest.is_none() || matches!(settings.codec(), Some((Codec::Gzip | Codec::Lz4 | Codec::Zstd, _))) {
+            history.renew_limit(SIZE, TrashCause::Unconfirmed, now);
+        }
+        state.is_dirty = true;
     }
 
     /// Whether the codec of a topic's new batches must be compared with the one from before the upgrade.
@@ -166,19 +132,6 @@ impl SettingsHistory {
         {
             history.renew_limit(SIZE, TrashCause::Unconfirmed, now);
             state.earlier_codecs.remove(&topic);
-            state.is_dirty = true;
-        }
-    }
-
-    /// Handles the new `settings` of a topic while the agreement overrides this broker's timestamp type. If the broker has
-    /// applied its own until now, the topic has producers' timestamps that it should not have.
-    pub fn observe_overridden_type(&self, topic: TopicId, settings: &TopicSettings) {
-        let (now, state) = (self.clock.now(), &mut *self.lock());
-        if state.bases.get(&topic).is_some_and(|applied| settings.basis.tightened_limits(applied)[AGE])
-            && let Some(history) = state.topics.get_mut(&topic)
-        {
-            history.renew_limit(AGE, TrashCause::NodeConfigChanged, now);
-            state.unreported.insert(topic);
             state.is_dirty = true;
         }
     }

@@ -1,17 +1,16 @@
-//! Compares the brokers' compression and timestamp type while any of them may apply its own: until a majority has settled
-//! the compression, and beside Kafka or an earlier release.
+//! Compares the brokers' compression while any of them may apply its own: until a majority has settled it, and beside Kafka
+//! or an earlier release.
 //!
-//! One broker's file can then enlarge batches, which displace older records under `retention.bytes`, or keep the producers'
-//! older timestamps. So a difference counts as a change of that limit, and the older records go to the trash, also after
-//! the file is corrected. Under the size limit, they also go there while a live broker, or every other one, could not be
-//! compared.
+//! One broker's file can then enlarge batches, which displace older records under `retention.bytes`. So a difference counts
+//! as a change of that limit, and the older records go to the trash, also after the file is corrected. They also go there
+//! while a live broker, or every other one, could not be compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_link::BrokerConnections;
-use config::uniform::{Setting, agreed_settings, compression_settings};
+use config::uniform::compression_settings;
 use config::{Layers, Overrides};
 use futures_util::future::join_all;
 use metadata::{Image, ResourceKind};
@@ -22,10 +21,9 @@ use wire::messages::{DescribeConfigsRequest, ResponseKind, text};
 
 use crate::partitions::plane::PlaneState;
 use crate::settings::{
-    TIMESTAMP_TYPE_KEY, is_compression_settled, layers, may_compress_differently, own_layers,
-    registers_compression,
+    is_compression_settled, layers, may_compress_differently, own_layers, registers_compression,
 };
-use crate::trash::{PeerBasis, PeerComparison};
+use crate::trash::PeerComparison;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between requests to a broker that does not register its settings.
@@ -34,14 +32,11 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Every supported release has this version.
 const DESCRIBE_CONFIGS_VERSION: i16 = 1;
 
-/// Resolves the configs of a broker from its file.
-type LayersOf = for<'a> fn(&'a Image, NodeId, &'a Overrides) -> Layers<'a>;
-
 /// The settings of the brokers that do not register them: Kafka, release 0.4, and all under their controllers.
 #[derive(Default)]
 struct DescribedBrokers {
     configs: BTreeMap<NodeId, Overrides>,
-    /// The brokers that have denied a request.
+    /// The brokers whose denial of a request has been logged.
     denying: BTreeSet<NodeId>,
     last_queries: BTreeMap<NodeId, (BrokerEpoch, Instant)>,
 }
@@ -53,24 +48,15 @@ pub async fn run(plane: Arc<PlaneState>) {
         loop {
             sleep(CHECK_INTERVAL).await;
             let image = &plane.options.published.get().image;
-            let mut peers = PeerBasis::default();
-            if may_compress_differently(image) {
+            let mut peers = PeerComparison::Unknown;
+            if may_compress_differently(image) && history.has_size_limit() {
                 described.refresh(&plane, image).await;
                 peers = described.compare(image, plane.options.node, &plane.options.config.file);
             }
-            if !history.has_size_limit() {
-                peers.compression = PeerComparison::Unknown;
-            }
-            let earlier = history.replace_peer_basis(peers);
-            if let PeerComparison::Differs(broker) = peers.compression
-                && earlier.compression != peers.compression
+            if history.replace_peer_compression(peers) != peers
+                && let PeerComparison::Differs(broker) = peers
             {
                 tracing::warn!(%broker, "another broker has other compression settings, and no agreement overrides them; size retention moves records to the trash");
-            }
-            if let PeerComparison::Differs(broker) = peers.timestamp_type
-                && earlier.timestamp_type != peers.timestamp_type
-            {
-                tracing::warn!(%broker, "another broker has another log.message.timestamp.type, and no agreement overrides it; time retention moves records to the trash");
             }
         }
     };
@@ -103,28 +89,13 @@ impl DescribedBrokers {
         }
     }
 
-    fn compare(&self, image: &Image, node: NodeId, file: &Overrides) -> PeerBasis {
-        let compare = |settings: Vec<Setting>, of_kastle: LayersOf| {
-            self.compare_settings(image, (node, file), &settings, of_kastle)
-        };
+    fn compare(&self, image: &Image, node: NodeId, file: &Overrides) -> PeerComparison {
         // Which compression keeps the most depends on the producers, so a tentative choice may be the wrong one.
-        let of_compression: LayersOf = if is_compression_settled(image) { layers } else { own_layers };
-        PeerBasis {
-            timestamp_type: compare(timestamp_settings().collect(), layers),
-            compression: compare(compression_settings().collect(), of_compression),
-        }
-    }
-
-    fn compare_settings(
-        &self,
-        image: &Image,
-        (node, file): (NodeId, &Overrides),
-        settings: &[Setting],
-        of_kastle: LayersOf,
-    ) -> PeerComparison {
-        let values = |layers: &Layers<'_>| settings.iter().map(|it| it.value(layers)).collect::<Vec<_>>();
+        let of_kastle = if is_compression_settled(image) { layers } else { own_layers };
+        let values =
+            |layers: &Layers<'_>| compression_settings().map(|it| it.value(layers)).collect::<Vec<_>>();
         let own = values(&of_kastle(image, node, file));
-        let (mut has_equal, mut unknown) = (false, Vec::new());
+        let (mut has_equal, mut has_unknown) = (false, false);
         for broker in image.brokers().filter(|it| it.id != node) {
             let other = match registers_compression(broker) {
                 true => Some(of_kastle(image, broker.id, &broker.settings)),
@@ -133,20 +104,11 @@ impl DescribedBrokers {
             match other {
                 Some(other) if values(&other) != own => return PeerComparison::Differs(broker.id),
                 Some(_) => has_equal = true,
-                None if broker.fenced => {}
-                None => unknown.push(broker.id),
+                None => has_unknown |= !broker.fenced,
             }
         }
-        match unknown.iter().find(|it| self.denying.contains(it)) {
-            Some(&broker) => PeerComparison::Denied(broker),
-            None if has_equal && unknown.is_empty() => PeerComparison::Equal,
-            None => PeerComparison::Unavailable,
-        }
+        if has_equal && !has_unknown { PeerComparison::Equal } else { PeerComparison::Unavailable }
     }
-}
-
-fn timestamp_settings() -> impl Iterator<Item = Setting> {
-    agreed_settings().filter(|it| it.key == TIMESTAMP_TYPE_KEY)
 }
 
 /// Returns `None` if the broker is unreachable.
@@ -158,7 +120,7 @@ async fn describe(plane: &PlaneState, image: &Image, node: NodeId) -> Option<Res
         .connection(image, node)
         .await
         .ok()?;
-    let keys = compression_settings().chain(timestamp_settings()).map(|it| text(it.key));
+    let keys = compression_settings().map(|it| text(it.key));
     let resource = DescribeConfigsResource::default()
         .with_resource_type(ResourceKind::BROKER.0)
         .with_resource_name(text(&node.get().to_string()))
@@ -184,7 +146,7 @@ mod tests {
 
     use super::DescribedBrokers;
     use crate::settings::may_compress_differently;
-    use crate::trash::PeerComparison::{Denied, Differs, Equal, Unavailable};
+    use crate::trash::PeerComparison::{Differs, Equal, Unavailable};
 
     fn file(codec: &str) -> Overrides {
         [("compression.type".to_owned(), codec.to_owned())].into()
@@ -225,33 +187,9 @@ mod tests {
                 let described = DescribedBrokers { configs, ..Default::default() };
                 // The agreement overrides this broker's file.
                 let own = file(if is_settled { "lz4" } else { "gzip" });
-                let actual = described.compare(&image, NodeId::new(1), &own).compression;
+                let actual = described.compare(&image, NodeId::new(1), &own);
                 assert_eq!(actual, expected, "{is_settled} {codec:?} {is_fenced}");
             }
-        }
-    }
-
-    #[test]
-    fn a_denial_matters_while_that_broker_is_live_and_its_settings_are_unknown() {
-        let third = NodeId::new(3);
-        for (codec, is_fenced, expected) in
-            [(None, false, Denied(third)), (None, true, Equal), (Some("gzip"), false, Equal)]
-        {
-            let configs = codec.map(|it| (third, file(it))).into_iter().collect();
-            let described = DescribedBrokers { configs, denying: [third].into(), ..Default::default() };
-            let actual = described.compare(&mixed_cluster(false, is_fenced), NodeId::new(1), &file("gzip"));
-            assert_eq!(actual.timestamp_type, expected, "{codec:?} {is_fenced}");
-        }
-    }
-
-    #[test]
-    fn the_timestamp_type_of_such_a_broker_is_compared_apart_from_its_compression() {
-        let (third, mut other) = (NodeId::new(3), file("gzip"));
-        other.insert("log.message.timestamp.type".to_owned(), "LogAppendTime".to_owned());
-        let described = DescribedBrokers { configs: [(third, other)].into(), ..Default::default() };
-        for is_settled in [false, true] {
-            let actual = described.compare(&mixed_cluster(is_settled, false), NodeId::new(1), &file("gzip"));
-            assert_eq!((actual.timestamp_type, actual.compression), (Differs(third), Equal), "{is_settled}");
         }
     }
 }
