@@ -71,7 +71,9 @@ fn a_listing_and_a_restore_name_the_topic_whose_remote_trash_cannot_be_read() {
         assert_eq!(delete_records(&second, "t", 10, 5_000).await, "low 10");
         sleep(Duration::from_secs(5)).await;
         let query = || TrashQuery { topic: "t".to_owned(), ..TrashQuery::default() };
-        let list = async || client.invoke(ListTrash { query: query() }).await.expect("a listing");
+        // Node 1 has no faults.
+        let third = cluster.client(3).await;
+        let list = async || third.invoke(ListTrash { query: query() }).await.expect("a listing");
         assert!(list().await.unread_topics.is_empty());
 
         store.set(Fault::Hangs);

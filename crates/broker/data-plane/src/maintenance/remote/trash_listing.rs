@@ -51,15 +51,16 @@ pub async fn of_leaders(plane: &Arc<PlaneState>, query: &TrashQuery) -> TrashLis
     }
 }
 
-/// Whether a listing lacks a leader's manifest. One that no log start offset depends on is missed only after a failure.
-fn is_unread(state: &PartitionState) -> bool {
-    let manifest = state.replica.leader_epoch().and_then(|epoch| state.remote.last_manifest(epoch));
-    manifest.is_none() && (lacks_manifest(state) || (is_tiering_leader(state) && state.remote.is_failing()))
-}
-
 /// Whether a leader has yet to load a manifest that may have entries.
 fn lacks_manifest(state: &PartitionState) -> bool {
-    is_tiering_leader(state) && (!state.is_log_start_known() || state.awaits_clearing())
+    let is_unloaded = state.settings.topic.remote.is_enabled && state.loaded_manifest().is_none();
+    is_tiering_leader(state) && (is_unloaded || state.awaits_clearing())
+}
+
+/// Whether a listing has no manifest of a leader, not even an outdated one.
+fn is_unread(state: &PartitionState) -> bool {
+    let last = state.replica.leader_epoch().and_then(|epoch| state.remote.last_manifest(epoch));
+    last.is_none() && lacks_manifest(state)
 }
 
 /// Returns the entries in the loaded manifests that `kastle doctor` reports. Diverged segments are a fault instead.
