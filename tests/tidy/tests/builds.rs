@@ -11,7 +11,7 @@ const REQUEST_PATH: &str = "kastle kastle-server kastle-data-plane kastle-disk k
     kastle-replica kastle-apply-plan kastle-auth kastle-metrics kastle-model kastle-metadata kastle-cluster-link kastle-tls \
     kastle-coordinator kastle-coordinator-runtime kastle-share-partition kastle-tiering kastle-remote-storage kafka-protocol tokio mio \
     kastle-controller kastle-controller-runtime kastle-quorum openraft \
-    bytes imbl rustls aws-lc-rs aws-lc-sys object_store crc32c lz4-sys lz4_flex snap zlib-rs zstd-sys libmimalloc-sys";
+    bytes imbl rustls aws-lc-rs aws-lc-sys object_store crc-fast crc32c lz4-sys lz4_flex snap zlib-rs zstd-sys libmimalloc-sys";
 
 /// One compilation of a library or a binary.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,6 +14,7 @@ mod error;
 pub mod index;
 pub mod integrity;
 mod intents;
+mod loaded_range;
 mod local_host;
 mod log_end;
 mod manifest;

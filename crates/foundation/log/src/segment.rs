@@ -15,6 +15,7 @@ use records::batch::{BatchError, BatchHeader, HEADER_BYTES};
 
 use crate::damage::{Damage, GapHold, MissingFile};
 use crate::index::{IndexEntry, OffsetEntry, SparseIndex, TimeEntry};
+use crate::loaded_range::LoadedRange;
 use crate::prefix_digests::PrefixDigests;
 use crate::recent_writes::RecentWrites;
 use crate::summary::SegmentSummary;
@@ -41,8 +42,6 @@ pub const SWAP_SUFFIX: &str = ".swap";
 
 /// The amount of recently written data at the end of a segment that is assumed to be in the page cache.
 const RECENT_BYTES: u32 = 8 << 20;
-/// The data after a miss of the page cache that a read and the kernel's readahead may load.
-const READAHEAD_BYTES_MAX: u32 = 64 << 20;
 
 /// A log segment.
 #[derive(Clone)]
@@ -61,8 +60,8 @@ pub struct LogSegment {
     offsets: SparseIndex<OffsetEntry>,
     times: SparseIndex<TimeEntry>,
     bytes_since_entry: u32,
-    /// The end of the bytes that may have come from the disk: an earlier process wrote them, or they left the page cache.
-    loaded_end: u32,
+    /// The bytes that may have come from the disk.
+    pub loaded: LoadedRange,
     /// The part of those bytes whose offset order has been verified.
     verified_range: Range<u32>,
     indexes_loaded: bool,
@@ -149,7 +148,7 @@ impl LogSegment {
             offsets: SparseIndex::default(),
             times: SparseIndex::default(),
             bytes_since_entry: 0,
-            loaded_end: size,
+            loaded: LoadedRange::new(size),
             verified_range: 0..0,
             indexes_loaded: size == 0,
             has_gaps: false,
@@ -194,6 +193,7 @@ impl LogSegment {
         if !self.damage.is_empty() {
             self.close_file();
         }
+        self.loaded.reset(self.size);
         (self.header_mismatch, self.prefix_digests) = (None, PrefixDigests::default());
         (self.damage, self.recent_writes, self.verified_range) = (damage, RecentWrites::default(), 0..0);
     }
@@ -259,30 +259,37 @@ impl LogSegment {
         Ok(())
     }
 
-    /// Whether a read of `bytes_max` bytes from `offset` has been in the page cache since this process wrote it, estimated
-    /// from both its ends. Any other reader may have loaded the rest without a check.
+    /// Whether a read of `bytes_max` bytes from `offset` has been in the page cache since this process wrote or checked it,
+    /// estimated from both its ends. Any other reader may have loaded the rest without a check.
     pub fn is_cached(&mut self, disk: &dyn Disk, dir: &Path, offset: Offset, bytes_max: usize) -> bool {
         if !self.indexes_loaded || self.summary.as_ref().is_some_and(|it| self.needs_digest(it, offset)) {
             return false;
         }
         let entry = self.floor_by_offset(offset);
         let position = entry.map_or(0, |entry| entry.position);
-        if self.recent_writes.position_of(offset).unwrap_or(position) < self.loaded_end {
-            return false;
-        }
-        if entry == self.last_offset_entry() {
+        let first = self.recent_writes.position_of(offset).unwrap_or(position);
+        if first >= self.loaded.end() && entry == self.last_offset_entry() {
             return true;
         }
-        let is_cached = |position: u32| {
-            let is_recent = self.size - position <= RECENT_BYTES;
-            is_recent || self.file(disk, dir).is_ok_and(|file| file.is_cached(u64::from(position), 1))
-        };
         // The read starts at the next index entry at the latest. Its end needs no lookup if it is the segment's.
         let start = self.ceiling_by_position(position + 1).map_or(position, |entry| entry.position);
         let end = u32::try_from(bytes_max).ok().and_then(|bytes| start.checked_add(bytes));
+        if first < self.loaded.end() {
+            // The first batch may exceed `bytes_max`, but not the next index entry.
+            let bound = end.and_then(|end| self.ceiling_by_position(end.saturating_add(1)));
+            if self.loaded.needs_check(first..bound.map_or(self.size, |entry| entry.position)) {
+                // Readahead would hide the next miss.
+                self.loaded.extend(position, self.size.saturating_sub(RECENT_BYTES));
+                return false;
+            }
+        }
+        let is_cached = |position: u32| {
+            let is_recent = self.size - position <= RECENT_BYTES && position >= self.loaded.end();
+            is_recent || self.file(disk, dir).is_ok_and(|file| file.is_cached(u64::from(position), 1))
+        };
         let is_hit = is_cached(position) && end.filter(|&end| end < self.size).is_none_or(is_cached);
         if !is_hit {
-            self.loaded_end = self.size.min(position + READAHEAD_BYTES_MAX);
+            self.loaded.record_miss(position, self.size);
         }
         is_hit
     }
@@ -295,7 +302,7 @@ impl LogSegment {
     /// Returns the first position in `begin..end` whose offset order is not yet verified, if any.
     pub fn first_unverified_position(&self, begin: u32, end: u32) -> Option<u32> {
         let Range { start, end: verified_end } = self.verified_range;
-        if begin >= self.loaded_end || (start <= begin && end <= verified_end) {
+        if begin >= self.loaded.end() || (start <= begin && end <= verified_end) {
             return None;
         }
         Some(if (start..=verified_end).contains(&begin) { verified_end } else { begin })
@@ -391,7 +398,7 @@ impl LogSegment {
 
     /// Removes the index entries at or after `position`, before the segment is truncated or rescanned.
     pub fn truncate_indexes(&mut self, position: u32) {
-        self.loaded_end = self.loaded_end.min(position);
+        self.loaded.reset(position);
         self.prefix_digests = PrefixDigests::default();
         self.recent_writes = RecentWrites::default();
         self.verified_range = 0..0;

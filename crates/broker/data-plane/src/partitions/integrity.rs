@@ -263,7 +263,13 @@ impl Partition {
             Err(_) => return None,
         };
         let at = from.max(check.base);
-        match check.run()? {
+        let Some(finding) = check.run() else {
+            if let Some(log) = self.peek().log.as_mut().filter(|log| log.revision() == revision) {
+                log.end_read_check(&check);
+            }
+            return None;
+        };
+        match finding {
             ReadFinding::Corrupt => Some(at..at.next()),
             ReadFinding::Unverified(offsets) => Some(offsets),
             ReadFinding::HeaderMismatch(base) => {

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use model::Offset;
-use records::batch::{BatchHeader, Batches, HEADER_BYTES};
+use records::batch::{BatchError, BatchHeader, BatchRef, HEADER_BYTES};
 
 use crate::epochs::LeaderEpochCache;
 use crate::error::LogError;
@@ -16,6 +16,8 @@ use crate::partition::read::FileSlice;
 
 /// The distance from a transactional batch within which its marker is expected, apart from the next segment.
 const TRANSACTION_BYTES: u64 = 256 << 20;
+/// The bytes that are read at once, unless a batch is larger. They stay in the CPU's cache until their CRC is computed.
+const WINDOW_BYTES: usize = 256 << 10;
 
 /// A located read.
 pub struct ReadCheck {
@@ -32,6 +34,10 @@ pub struct ReadCheck {
     files: Vec<FileCheck>,
     /// The unverified segments that may have the markers of the batches.
     unverified: Option<Range<Offset>>,
+    /// Whether it checks all that a consumer needs.
+    is_complete: bool,
+    /// The segment's count of cache misses when the read was located.
+    misses: u32,
 }
 
 /// The reason why the batches of a read must be verified before they are served.
@@ -83,7 +89,20 @@ impl Log {
             epochs: self.epochs.clone(),
             unverified: self.unverified_from(index),
             base: segment.base_offset,
+            is_complete: true,
+            misses: segment.loaded.misses(),
         })
+    }
+
+    /// Notes that `check` has passed, so that other reads of its batches need none while they stay cached. The log must have
+    /// the same [revision](Self::revision) as when it began.
+    pub fn end_read_check(&mut self, check: &ReadCheck) {
+        let (index, start) = (self.segment_index(check.base), check.slice.position as u32);
+        let segment = &mut self.segments[index];
+        // Nothing shows later that a transaction index was missing.
+        if segment.base_offset == check.base && check.is_complete && check.unverified.is_none() {
+            segment.loaded.mark_checked(start..start + check.slice.len as u32, check.misses);
+        }
     }
 
     /// Returns the offsets of the nearby segments from `first` on that no verification has read.
@@ -106,46 +125,61 @@ impl Log {
 impl ReadCheck {
     /// Reads and checks the batches. A concurrent truncation can cause a finding too.
     pub fn run(&self) -> Option<ReadFinding> {
-        let len = self.slice.len + self.following_bytes.min(HEADER_BYTES);
-        let Ok(bytes) = (FileSlice { len, ..self.slice.clone() }).read() else {
-            return Some(ReadFinding::Corrupt);
-        };
-        let (batches, following) = bytes.split_at(self.slice.len);
-        if Batches::new(batches).any(|batch| batch.and_then(|it| it.check_crc()).is_err()) {
-            return Some(ReadFinding::Corrupt);
-        }
-        let headers = || Batches::new(batches).map_while(Result::ok).map(|it| it.header);
-        if let Some(offsets) = &self.unverified
-            && headers().any(|it| it.is_transactional())
-        {
+        let (mut end, mut are_expected, mut has_transactions) = (None, true, false);
+        let following = self.scan(|header| {
+            are_expected &=
+                !self.epochs.contradicts(header) && end.is_none_or(|it| self.can_follow(header, it));
+            has_transactions |= header.is_transactional();
+            end = Some(header.next_offset());
+        });
+        let Some(following) = following else { return Some(ReadFinding::Corrupt) };
+        if let Some(offsets) = self.unverified.as_ref().filter(|_| has_transactions) {
             return Some(ReadFinding::Unverified(offsets.clone()));
         }
         if let Some(failed) = self.files.iter().find(|it| !it.passes()) {
             return Some(ReadFinding::HeaderMismatch(failed.expected.base));
         }
-        (!self.are_expected(headers(), following)).then_some(ReadFinding::HeaderMismatch(self.base))
+        are_expected &= end.is_some_and(|end| match following.as_slice() {
+            [] => self.can_continue(end, self.following_end),
+            header => BatchHeader::parse(header).is_ok_and(|it| self.can_follow(&it, end)),
+        });
+        (!are_expected).then_some(ReadFinding::HeaderMismatch(self.base))
     }
 
     /// Returns the check for a reader that does not use the transaction indexes.
     pub fn without_transactions(self) -> Self {
-        Self { unverified: None, ..self }
+        Self { unverified: None, is_complete: false, ..self }
     }
 
-    /// Checks the `headers` of the batches, and the one after them.
-    fn are_expected(&self, headers: impl Iterator<Item = BatchHeader>, following: &[u8]) -> bool {
-        let mut previous_end = None;
-        for header in headers {
-            if self.epochs.contradicts(&header)
-                || previous_end.is_some_and(|end| !self.can_follow(&header, end))
-            {
-                return false;
+    /// Passes the header of each batch to `visit`, and returns the bytes of the header after them. Returns `None` if a batch is
+    /// unreadable or has a wrong CRC.
+    fn scan(&self, mut visit: impl FnMut(&BatchHeader)) -> Option<Vec<u8>> {
+        let FileSlice { file, position, len, .. } = &self.slice;
+        let total = len + self.following_bytes.min(HEADER_BYTES);
+        let (mut buffer, mut done) = (vec![0; total.min(WINDOW_BYTES + HEADER_BYTES)], 0);
+        loop {
+            let size = buffer.len().min(total - done);
+            let window = &mut buffer[..size];
+            file.read_at(window, position + done as u64).ok().filter(|read| *read == size)?;
+            let (mut used, mut needed) = (0, 0);
+            while done < *len && needed == 0 {
+                match BatchRef::parse(&window[used..size.min(used + len - done)]) {
+                    Ok(batch) => {
+                        batch.check_crc().ok()?;
+                        visit(&batch.header);
+                        (used, done) = (used + batch.header.size_bytes, done + batch.header.size_bytes);
+                    }
+                    // The next window starts with this batch.
+                    Err(_) if used > 0 => break,
+                    Err(BatchError::Partial { needed: bytes, .. }) if bytes <= len - done => needed = bytes,
+                    Err(_) => return None,
+                }
             }
-            previous_end = Some(header.next_offset());
+            if done == *len && size - used == total - done {
+                return Some(window[used..].to_vec());
+            }
+            buffer.resize(buffer.len().max(needed), 0);
         }
-        previous_end.is_some_and(|end| match following {
-            [] => self.can_continue(end, self.following_end),
-            header => BatchHeader::parse(header).is_ok_and(|it| self.can_follow(&it, end)),
-        })
     }
 
     fn can_follow(&self, header: &BatchHeader, end: Offset) -> bool {

@@ -68,3 +68,22 @@ fn a_read_stays_cold_if_an_earlier_miss_may_have_loaded_it() {
     assert!(!is_cached(&mut segment, 20, 1));
     assert!(is_cached(&mut segment, 95, 1));
 }
+
+#[test]
+fn a_cold_reader_stays_cold_in_the_data_that_its_readahead_may_have_loaded() {
+    let mut segment = partly_cached();
+    assert!(!is_cached(&mut segment, 10, 50));
+    segment.close_file();
+    segment.file.get(None, || Ok(Arc::new(PartlyCached(u64::MAX)))).expect("no fault");
+    let is_cold: Vec<bool> = (11..100).map(|offset| !is_cached(&mut segment, offset, 1)).collect();
+    assert_eq!(is_cold, Vec::from_iter((11..100).map(|offset| offset < 92)));
+}
+
+#[test]
+fn a_checked_read_is_cold_again_after_it_has_left_the_cache() {
+    let mut segment = partly_cached();
+    assert!(!is_cached(&mut segment, 60, 1));
+    segment.loaded.mark_checked(0..100 * BATCH_BYTES, segment.loaded.misses());
+    assert!(is_cached(&mut segment, 10, 20));
+    assert!(!is_cached(&mut segment, 10, 50) && !is_cached(&mut segment, 20, 1));
+}

@@ -51,6 +51,6 @@ fn set_time(batch: &mut [u8], kind: TimestampType, max_timestamp: Timestamp) {
 
 /// Recomputes the CRC. `batch` must be exactly one batch.
 pub(super) fn update_crc(batch: &mut [u8]) {
-    let crc = crc32c::crc32c(&batch[CRC_START..]);
+    let crc = crc_fast::crc32_iscsi(&batch[CRC_START..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }

@@ -38,7 +38,7 @@ impl<'a> BatchRef<'a> {
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let computed = match self.header.is_legacy() {
             true => legacy::crc(self.bytes),
-            false => crc32c::crc32c(&self.bytes[CRC_START..]),
+            false => crc_fast::crc32_iscsi(&self.bytes[CRC_START..]),
         };
         if computed == self.header.crc {
             return Ok(());

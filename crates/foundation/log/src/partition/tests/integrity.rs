@@ -328,6 +328,19 @@ fn a_wrong_epoch_cache_fails_checked_reads_only_until_a_verification() {
 }
 
 #[test]
+fn batches_from_before_a_restart_are_cold_until_a_consumers_check_has_passed() {
+    let log = filled(&MemDisk::new(), 10_000);
+    let mut log = restart(&log, checkpoint(&log));
+    for is_replay in [true, false] {
+        let check = log.begin_read_check(range(0, 40), 10_000).expect("no fault").expect("a batch");
+        let check = if is_replay { check.without_transactions() } else { check };
+        assert_eq!(check.run(), None);
+        log.end_read_check(&check);
+        assert_eq!(log.is_cached(Offset::new(20), 1_000, false), !is_replay);
+    }
+}
+
+#[test]
 fn the_last_batches_before_a_restart_are_cold_and_later_ones_are_not() {
     let mut log = filled(&MemDisk::new(), 10_000);
     assert!(log.is_cached(Offset::new(38), 1_000, false));

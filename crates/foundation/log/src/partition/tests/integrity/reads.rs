@@ -21,6 +21,25 @@ fn no_read_of_a_batch_with_a_changed_base_offset_epoch_or_record_passes_its_chec
 }
 
 #[test]
+fn every_batch_of_a_read_that_exceeds_the_buffer_is_checked() {
+    // The first batch ends around the end of the buffer, and the third is larger than it.
+    for first_bytes in (262_000..262_200).step_by(13) {
+        for fault in [PAYLOAD, Fault::Flip(7, 16), Fault::Flip(9, 64)] {
+            let sizes = [first_bytes, 10, 600_000, 100_000];
+            for (damaged, upper) in [(0, 1), (1, 4), (2, 4), (3, 4)] {
+                let disk = MemDisk::new();
+                let mut log = new_log(&disk, 1 << 20);
+                (0..).zip(sizes).for_each(|(offset, bytes)| append_at(&mut log, offset, &vec![7; bytes]));
+                let check = log.begin_read_check(range(0, upper), 1 << 20).expect("intact").expect("a batch");
+                assert_eq!(check.run(), None, "{first_bytes}");
+                inject(&disk, &mut log, damaged, fault);
+                assert!(check.run().is_some(), "{first_bytes} {fault:?} {damaged}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_timestamp_lookup_skips_no_batch_whose_timestamp_was_lowered() {
     for offset in [20, 24, 28] {
         let disk = MemDisk::new();
