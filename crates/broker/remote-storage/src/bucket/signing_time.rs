@@ -2,7 +2,7 @@
 //!
 //! S3 rejects a signature whose time is more than 15 minutes off, and the library always signs with the node's clock.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use aws_credential_types::Credentials;
@@ -10,6 +10,7 @@ use aws_sigv4::http_request::{
     PercentEncodingMode, SignableBody, SignableRequest, SigningSettings, UriPathNormalizationMode, sign,
 };
 use aws_sigv4::sign::v4::SigningParams;
+use locks::{Mutex, MutexGuard};
 use object_store::aws::AwsCredentialProvider;
 use object_store::client::HttpRequest;
 use reqwest::header::{AUTHORIZATION, DATE};
