@@ -223,10 +223,16 @@ fn early_expiry(
     now: Timestamp,
 ) -> Option<TrashCause> {
     let (cause, age) = retention.early_expiry.zip(limits.age)?;
-    let is_early = records.arrived_within(age, now)
+    let may_be_recent = match records.has_append_time {
+        Some(true) => false,
+        // Kafka and release 0.4 note no arrivals.
+        Some(false) if retention.expects_append_time => true,
+        Some(false) | None => records.arrived_within(age, now),
+    };
+    let is_early = may_be_recent
         && !RetentionLimits { age: None, ..*limits }.remove(records, now)
         && !is_planted!(ProducerTimestampsTrusted);
-    // An arrival also covers the next records, whose timestamps may be current.
+    // Otherwise their timestamps may have been current.
     is_early.then_some(if records.are_backdated(age) { cause } else { TrashCause::Unconfirmed })
 }
 

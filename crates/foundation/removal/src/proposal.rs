@@ -81,6 +81,8 @@ pub struct Retention {
     /// Set if the producers' timestamps may not be the ones by which the topic's records should expire: the cause for the
     /// records that expire earlier by them than by their arrival.
     pub early_expiry: Option<TrashCause>,
+    /// Whether the topic has `LogAppendTime`, so that every producer's timestamp is of the wrong type.
+    pub expects_append_time: bool,
     /// The protections of older records, by past changes and by the last restore.
     pub protections: Vec<Protection>,
     /// The bytes that do not count toward the size limit, because a later compaction may remove them.

@@ -39,6 +39,8 @@ pub struct Records {
     pub newest: Timestamp,
     /// A time before which the last one was not produced. See [`Arrivals`].
     pub arrived: Option<Timestamp>,
+    /// Whether a broker has set the timestamp of the last one, if that is known.
+    pub has_append_time: Option<bool>,
     /// The offset of the first one.
     pub offset: Offset,
     /// The leader epoch of the first one, if it is known.
@@ -116,7 +118,7 @@ impl Arrivals {
     }
 
     /// Returns the arrival that records need which are produced at `time`, under the `retention.ms` of `age`. `newest`
-    /// is the largest timestamp of their segment, if it has one.
+    /// is the timestamp by which they may expire, if they have one.
     #[inline]
     pub fn needed(&self, newest: Option<Timestamp>, time: AgreedTime, age: Duration) -> Option<Timestamp> {
         // Nearly every append returns here.

@@ -23,6 +23,7 @@ fn aged(millis: i64) -> Records {
     Records {
         newest: ago(millis),
         arrived: None,
+        has_append_time: None,
         offset: Offset::ZERO,
         epoch: None,
         bytes: 1_000,
@@ -190,6 +191,13 @@ fn timestamps_in_doubt_erase_nothing_before_the_retention_has_passed_since_the_a
     assert_eq!(outcome(aged(104 * HOUR), &doubted(None)), None);
     assert_eq!(outcome(arrived(50), &doubted(Some(5_000))), None);
     assert_eq!(outcome(arrived(50), &retention(Some(100 * HOUR), None)), None);
+
+    let stamping = Retention { expects_append_time: true, ..doubted(None) };
+    let stamped = |records, it| Records { has_append_time: Some(it), ..records };
+    assert_eq!(outcome(stamped(arrived(50), true), &stamping), None, "a follower has fetched them late");
+    assert_eq!(outcome(stamped(arrived(50), false), &stamping), Some(TrashCause::NodeConfigChanged));
+    assert_eq!(outcome(stamped(aged(104 * HOUR), false), &stamping), Some(TrashCause::Unconfirmed));
+    assert_eq!(outcome(stamped(aged(104 * HOUR), false), &doubted(None)), None);
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use model::{LeaderEpoch, Offset, Timestamp};
 use private_rpc::operations::DescribeNode;
+use records::batch::{BatchBuilder, NewRecord};
 use tokio::time::sleep;
 
 use crate::restored_retention::write;
@@ -246,6 +248,47 @@ fn records_from_a_first_broker_without_append_time_are_not_erased_by_their_times
             assert!(entries.contains(&format!("{leader} node-config-changed 0..1")), "{size}: {entries}");
         });
     }
+}
+
+#[test]
+fn old_records_are_not_erased_after_compaction_has_removed_the_current_timestamp_of_their_batch() {
+    run(async {
+        let configs = [
+            ("cleanup.policy", "compact,delete"),
+            ("internal.segment.bytes", "100"),
+            ("min.cleanable.dirty.ratio", "0.01"),
+            ("retention.ms", "120000"),
+        ];
+        let mut cluster = start_without_append_time(&configs, 0).await;
+        cluster.replace_disk(2, formatted(2));
+        boot(&mut cluster, 2, &format!("{APPEND_TIME}\n{CLEANS}")).await;
+        let client = cluster.client(1).await;
+        reassign(&client, "t", &[1, 2]).await;
+        wait_for_isr(&client, "t", "1 [1, 2]").await;
+        for records in [&[("hot", 100_000), ("old", 0)][..], &[("hot", 100_000)], &[("other", 100_000)]] {
+            let (mut builder, mut bytes) = (BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0)), Vec::new());
+            for (key, time) in records {
+                let (text, timestamp) = (Some(key.as_bytes()), Timestamp::new(1_700_000_000_000 + time));
+                builder.push(&NewRecord { timestamp, key: text, value: text, ..NewRecord::default() });
+            }
+            builder.finish(&mut bytes).expect("no codec");
+            produce(&client, "t", -1, bytes.into()).await.expect("it leads");
+        }
+        let expected = "1 node-config-changed 0..2, 2 node-config-changed 0..2".to_owned();
+        assert_eq!(outcome(&cluster, 1).await, (2, expected));
+    });
+}
+
+#[test]
+fn a_producers_timestamp_without_an_arrival_erases_nothing_in_a_topic_with_append_time() {
+    run(async {
+        let cluster = start(1, MINUTE).await;
+        let client = cluster.client(1).await;
+        configure(&client, TOPIC, "t", "message.timestamp.type", "LogAppendTime").await;
+        assert_eq!(outcome(&cluster, 1).await, (1, "1 unconfirmed 0..1".to_owned()));
+        write(&cluster, 1).await;
+        assert_eq!(outcome(&cluster, 1).await, (2, "1 unconfirmed 0..1".to_owned()));
+    });
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Gathers this broker's evidence for [`removal::decide`]. All of it is available under a partition lock.
 
+use config::TimestampType;
 use log::{Log, LogError, RetentionLimits};
 use model::{LeaderEpoch, MetadataStatus, Offset, TopicId, is_planted};
 use removal::{Disposal, Evidence, FollowerRules, Protection, RemoteCopy, Retention};
@@ -79,6 +80,7 @@ impl PlaneState {
             change: change.retention.filter(|_| !self.trash.retention().is_zero()),
             overdue: settings.overdue,
             is_unconfirmed: change.is_unconfirmed || may_be_enlarged,
+            expects_append_time: settings.topic.timestamp_type == TimestampType::LogAppendTime,
             early_expiry: settings.early_expiry(image),
             protections: self.protections(key, settings),
             ..Retention::default()

@@ -89,6 +89,11 @@ impl<'a> ValidatedBatch<'a> {
     pub fn header(&self) -> &BatchHeader {
         &self.valid.header
     }
+
+    /// Returns the smallest timestamp that the producer has set.
+    pub fn min_timestamp(&self) -> Timestamp {
+        self.valid.min_timestamp
+    }
 }
 
 /// A batch with the values that the leader assigns. Only its header is copied, so that the records are written

@@ -24,14 +24,18 @@ impl Log {
 
     /// Notes the arrival of the last append, if the `retention.ms` of `age` requires it. Only then does it call
     /// `first_produced`, for the first record that was just produced and not copied from an older log.
+    ///
+    /// The largest timestamp of the segment decides, unless compaction may leave only a record with the `oldest` one.
     pub fn note_arrival(
         &mut self,
         time: AgreedTime,
         age: Option<Duration>,
+        oldest: Option<Timestamp>,
         first_produced: impl FnOnce() -> Option<Offset>,
     ) {
         if let Some(age) = age
-            && let Some(now) = self.arrivals.needed(self.active_timestamp(), time, age)
+            && let Some(now) =
+                self.arrivals.needed(oldest.or(self.active_timestamp()).filter(|it| it.get() >= 0), time, age)
             && self.active_segment().size > 0
             && let Some(first) = first_produced()
         {
@@ -84,7 +88,7 @@ impl Log {
 
     #[inline]
     fn active_timestamp(&self) -> Option<Timestamp> {
-        self.active_segment().max_timestamp.map(|it| it.timestamp).filter(|it| it.get() >= 0)
+        self.active_segment().max_timestamp.map(|it| it.timestamp)
     }
 }
 

@@ -3,6 +3,7 @@
 //! Invariant: a plan erases no records after those that it moves to the trash, which could then not return in place.
 
 use model::{Offset, Timestamp, TrashCause};
+use records::batch::TimestampType;
 use removal::{Decision, Disposal, Evidence, FollowerRules, Proposal, Reason, Records, Retention, decide};
 
 use crate::error::LogError;
@@ -78,7 +79,8 @@ impl Log {
                 bytes_after = bytes_after.saturating_sub(bytes);
                 let offset = self.segments[index].base_offset.max(self.start_offset);
                 let (arrived, epoch) = (self.arrivals.before(end), self.epoch_at(offset));
-                let records = Records { newest, arrived, offset, epoch, bytes, bytes_after };
+                let has_append_time = self.has_append_time(index, end);
+                let records = Records { newest, arrived, has_append_time, offset, epoch, bytes, bytes_after };
                 let Ok(disposal) = decide_on(records).disposal() else { break };
                 disposal
             };
@@ -88,6 +90,17 @@ impl Log {
             }
         }
         Ok(plan)
+    }
+
+    /// Returns [`Records::has_append_time`] for the records below `end` in a segment whose indexes are loaded.
+    fn has_append_time(&self, index: usize, end: Offset) -> Option<bool> {
+        let segment = &self.segments[index];
+        let position = segment.floor_by_offset(end.plus(-1)).map_or(0, |entry| entry.position);
+        let (mut cursor, mut last) = (segment.cursor(self.segment_file(index).ok()?, position), None);
+        while let Some(batch) = cursor.next().ok()?.filter(|it| it.header.base_offset < end) {
+            last = Some(batch.header);
+        }
+        last.map(|it| it.is_control() || it.timestamp_type() == TimestampType::LogAppendTime)
     }
 
     /// Returns the largest timestamp and the size of the records below `end` in a segment. Replicas roll at different

@@ -116,6 +116,8 @@ pub struct ValidBatch {
     pub max_timestamp: Timestamp,
     /// The index of the record with the largest timestamp.
     pub max_timestamp_delta: i32,
+    /// The smallest record timestamp.
+    pub min_timestamp: Timestamp,
 }
 
 /// Returns the single batch in `bytes`, the records field of one partition in a produce request. Trailing
@@ -181,7 +183,8 @@ pub fn validate_internal(bytes: &[u8], rules: &ValidationRules) -> Result<ValidB
     }
     batch.check_crc()?;
     let max_timestamp_delta = header.last_offset_delta;
-    Ok(ValidBatch { header, max_timestamp: header.max_timestamp, max_timestamp_delta })
+    let max_timestamp = header.max_timestamp;
+    Ok(ValidBatch { header, max_timestamp, max_timestamp_delta, min_timestamp: max_timestamp })
 }
 
 fn check_header(header: &BatchHeader) -> Result<(), ValidationError> {
@@ -223,6 +226,7 @@ fn check_records(
     let mut invalid = InvalidRecords::default();
     // As in Kafka, a batch with only negative timestamps is treated as having no timestamp.
     let mut max_timestamp = (NO_TIMESTAMP, 0);
+    let mut min_timestamp = Timestamp::new(i64::MAX);
     for (index, record) in (0..).zip(records.iter()) {
         let record = record?;
         if check_offset_deltas && record.offset_delta != index {
@@ -241,6 +245,7 @@ fn check_records(
         if record.timestamp > max_timestamp.0 {
             max_timestamp = (record.timestamp, index);
         }
+        min_timestamp = min_timestamp.min(record.timestamp);
         visit(index, &record);
     }
     invalid.check()?;
@@ -248,6 +253,7 @@ fn check_records(
         header: batch.header,
         max_timestamp: max_timestamp.0,
         max_timestamp_delta: max_timestamp.1,
+        min_timestamp,
     })
 }
 

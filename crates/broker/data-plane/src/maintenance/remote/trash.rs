@@ -162,8 +162,15 @@ impl TrashRules {
             bytes_after -= bytes;
             let offset = segment.id.base.max(manifest.start());
             let epoch = manifest.epochs().epoch_at(offset);
-            let records =
-                Records { newest: segment.max_timestamp, arrived, offset, epoch, bytes, bytes_after };
+            let records = Records {
+                newest: segment.max_timestamp,
+                arrived,
+                has_append_time: None,
+                offset,
+                epoch,
+                bytes,
+                bytes_after,
+            };
             let proposal = Proposal::RemoteRetention { records, retention: &self.retention };
             let Ok(disposal) = decide(proposal, &self.evidence).disposal() else { break };
             match plan.last_mut() {

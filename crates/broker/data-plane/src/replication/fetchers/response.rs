@@ -352,10 +352,8 @@ fn append(
     // The next records may need every tombstone that this leader still has, even if an earlier leader had removed it.
     let own_end = log.tombstone_end().min(log.end_offset());
     log.set_tombstone_end(removal_facts::tombstone_end(data).unwrap_or(own_end))?;
-    // A replica that catches up cannot observe when the records were produced.
-    if let Some(arrivals) = removal_facts::arrivals(data)
-        && (log.end_offset().get() < data.high_watermark || !plane.is_in_isr(partition))
-    {
+    // A replica that catches up cannot observe when the records were produced, and no follower reads their timestamps.
+    if let Some(arrivals) = removal_facts::arrivals(data) {
         log.adopt_arrivals(&arrivals);
     }
     if let Some(records) =
@@ -369,7 +367,7 @@ fn append(
         plane.health.record_write(state.dir, started);
         // Only the uncommitted records that a member of the ISR fetches were just produced.
         let (settings, end) = (&state.settings, log.end_offset());
-        log.note_arrival(time, settings.arrival_retention(), || {
+        log.note_arrival(time, settings.arrival_retention(), None, || {
             let first = first.max(Offset::from_wire(data.high_watermark).unwrap_or_default());
             (first < end && settings.mirror.is_none() && plane.is_in_isr(partition)).then_some(first)
         });
