@@ -110,11 +110,10 @@ impl Arrivals {
         self.0.iter().rfind(|(offset, _)| *offset < end).map(|(_, time)| *time)
     }
 
-    /// Returns the first noted offset that may have been produced within `period` before `now`. The arrivals were noted
-    /// under the `retention.ms` of `age`.
-    pub fn first_within(&self, period: Duration, now: Timestamp, age: Duration) -> Option<Offset> {
-        let is_recent = |time: Timestamp| !is_older(latest_arrival(time, age), now, period);
-        self.0.iter().find(|(_, time)| is_recent(*time)).map(|(offset, _)| *offset)
+    /// Whether a record below `end` may have been produced within `period` before `now`, whatever its timestamp says. The
+    /// arrivals were noted under the `retention.ms` of `age`.
+    pub fn has_recent(&self, end: Offset, period: Duration, now: Timestamp, age: Duration) -> bool {
+        self.before(end).is_some_and(|arrived| !is_older(latest_arrival(arrived, age), now, period))
     }
 
     /// Returns the arrival that records need which are produced at `time`, under the `retention.ms` of `age`. `newest`

@@ -169,8 +169,8 @@ fn the_start_of_a_long_backfill_keeps_its_arrival() {
     let mut arrivals = Arrivals::default();
     (0..1_000).for_each(|hour| arrivals.push(Offset::new(hour), ago(-hour * HOUR)));
     assert_eq!(arrivals.before(Offset::new(500)), Some(ago(0)));
-    assert_eq!(arrivals.first_within(AGE, ago(-1_000 * HOUR), AGE), Some(Offset::new(999)));
-    assert_eq!(arrivals.first_within(AGE, ago(-1_001 * HOUR), AGE), None);
+    let has_recent = |end, hour: i64| arrivals.has_recent(Offset::new(end), AGE, ago(-hour * HOUR), AGE);
+    assert!(has_recent(1_000, 1_000) && !has_recent(999, 1_000) && !has_recent(1_000, 1_001));
 }
 
 #[test]

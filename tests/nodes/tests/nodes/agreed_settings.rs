@@ -292,8 +292,8 @@ fn a_producers_timestamp_without_an_arrival_erases_nothing_in_a_topic_with_appen
 }
 
 #[test]
-fn the_compaction_lag_counts_from_the_arrival_of_records_whose_timestamps_are_in_doubt() {
-    for (has_peer, expected) in [(false, 2), (true, 3)] {
+fn compaction_uses_the_trash_within_its_lag_after_the_arrival_of_records_whose_timestamps_are_in_doubt() {
+    for has_peer in [false, true] {
         run(async {
             let configs = [
                 ("cleanup.policy", "compact"),
@@ -306,9 +306,9 @@ fn the_compaction_lag_counts_from_the_arrival_of_records_whose_timestamps_are_in
                 boot(&mut cluster, 2, APPEND_TIME).await;
             }
             sleep(Duration::from_secs(90)).await;
-            assert_eq!(read(&cluster, &[1], "t").await.len(), expected);
-            sleep(Duration::from_secs(60)).await;
             assert_eq!(read(&cluster, &[1], "t").await.len(), 2);
+            let entries = trash::describe(&cluster.client(1).await).await.join(", ");
+            assert_eq!(entries.starts_with("1 compaction-changed 0.."), has_peer, "{entries}");
         });
     }
 }

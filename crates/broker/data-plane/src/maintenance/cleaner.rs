@@ -20,7 +20,6 @@ use config::CleanerConfig;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use log::cleaner::{CleanableRange, CleanerLimits};
 use log::deletion_hold::DeletionKind;
-use metadata::Image;
 use model::{MetadataStatus, Millis, Offset, Timestamp};
 
 use crate::maintenance::cleaner::horizon::TombstoneHorizons;
@@ -212,13 +211,13 @@ impl LogCleaner {
             self.plane.log_metrics.record_scan(backlog);
             return None;
         }
-        let (clock, metadata) = (self.plane.options.clock.clone(), self.plane.options.published.get());
+        let clock = self.plane.options.clock.clone();
         let scan = move || {
             let scanned = candidates.into_iter().map(|partition| {
                 let rules = partition.peek().settings.compaction();
                 let time = clock
                     .agreed_for(rules.map(|it| it.tombstone_retention.max(it.lag_min)).unwrap_or_default());
-                let cleanable = scan_log(&metadata.image, &partition, time.confirmed);
+                let cleanable = scan_log(&partition, time.confirmed);
                 (partition, cleanable)
             });
             scanned.collect::<Vec<_>>()
@@ -313,14 +312,13 @@ fn has_current_metadata(plane: &PlaneState, partition: &Partition) -> bool {
 
 /// Returns a log's cleanable range, and a plan if it is due for a pass.
 fn scan_log(
-    image: &Image,
     partition: &Partition,
     wall: Timestamp,
 ) -> Result<Option<(CleanableRange, Option<PassPlan>)>, log::LogError> {
     let mut state = partition.peek();
     let from = size_limit::first_dirty(&state);
     let high_watermark = state.replica.high_watermark();
-    let cleanable = find_cleanable(image, &mut state, from, high_watermark, wall)?;
+    let cleanable = find_cleanable(&mut state, from, high_watermark, wall)?;
     let found = cleanable.map(|cleanable| {
         let is_due =
             size_limit::is_due(&state, cleanable) && !state.settings.blocks(DeletionKind::Compaction);
@@ -338,7 +336,6 @@ fn scan_log(
 
 /// Returns the cleanable range below `end`, if the topic is compacted and its log is online.
 fn find_cleanable(
-    image: &Image,
     state: &mut PartitionState,
     from: Option<Offset>,
     end: Offset,
@@ -347,9 +344,5 @@ fn find_cleanable(
     let high_watermark = state.replica.high_watermark();
     let (Some(rules), Some(log)) = (state.settings.compaction(), &mut state.log) else { return Ok(None) };
     let stable = log.last_stable_offset(high_watermark);
-    // If the producers' timestamps may be the wrong ones, the lag also counts from the arrival.
-    let has_lag = !rules.lag_min.is_zero() && state.settings.early_expiry(image).is_some();
-    let age = state.settings.arrival_retention().filter(|_| has_lag);
-    let recent = age.and_then(|age| log.arrivals().first_within(rules.lag_min, wall, age));
-    log.cleanable(&rules, from, stable.min(end).min(recent.unwrap_or(end)), wall).map(Some)
+    log.cleanable(&rules, from, stable.min(end), wall).map(Some)
 }

@@ -4,7 +4,7 @@
 //! log start offset beyond that of its leader.
 
 use log::Log;
-use model::{Offset, Timestamp, TrashCause};
+use model::{NodeId, Offset, Timestamp, TrashCause};
 use removal::DetailFlag;
 use wire::messages::fetch_response::PartitionData;
 
@@ -24,16 +24,17 @@ model::private_tags! {
     VERIFIED_START: i32 = 19327 in ["FetchResponse.PartitionData"];
 }
 
-/// Returns the tagged fields for the follower that fetches `at`, in ascending order. Most responses need none.
+/// Returns the tagged fields for the `follower` that fetches `at`, in ascending order. Most responses need none.
 pub fn encode(
     plane: &PlaneState,
     partition: &Partition,
     state: &PartitionState,
+    follower: NodeId,
     at: &ReadParams,
 ) -> Vec<(i32, Vec<u8>)> {
     let mut fields = Vec::new();
     let Some(log) = &state.log else { return fields };
-    if lacks_arrivals(log, at) {
+    if may_lack_arrivals(plane, partition, log, follower, at) {
         let numbers = log.arrivals().all().iter().flat_map(|(offset, time)| [offset.get(), time.get()]);
         fields.push((ARRIVALS, numbers.flat_map(i64::to_be_bytes).collect()));
     }
@@ -112,12 +113,18 @@ fn offset_field(data: &PartitionData, tag: i32) -> Option<Offset> {
     Offset::from_wire(number(data.unknown_tagged_fields.get(&tag)?)?)
 }
 
-/// Whether the follower has yet to pass an arrival. An empty log may have started after it.
-fn lacks_arrivals(log: &Log, at: &ReadParams) -> bool {
-    log.arrivals()
-        .all()
-        .last()
-        .is_some_and(|(offset, _)| at.offset <= *offset || at.log_start == Some(at.offset))
+/// Whether the follower has yet to pass an arrival, or catches up: its log may have started after one, or was written by an
+/// earlier release.
+fn may_lack_arrivals(
+    plane: &PlaneState,
+    partition: &Partition,
+    log: &Log,
+    follower: NodeId,
+    at: &ReadParams,
+) -> bool {
+    let Some((last, _)) = log.arrivals().all().last() else { return false };
+    let (metadata, (topic, index)) = (plane.options.published.get(), partition.key);
+    at.offset <= *last || metadata.image.partition(topic, index).is_none_or(|it| !it.isr.contains(&follower))
 }
 
 fn number(bytes: &[u8]) -> Option<i64> {

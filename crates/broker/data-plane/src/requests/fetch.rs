@@ -354,7 +354,7 @@ impl FetchContext {
                 self.plane.observe_copy(partition.key, &mut state, reader.node, at.offset);
                 let mut actions = PartitionActions::default();
                 let read = state.read_as_follower(now, reader, &at, first, &mut actions);
-                facts = removal_facts::encode(&self.plane, partition, &state, &at);
+                facts = removal_facts::encode(&self.plane, partition, &state, reader.node, &at);
                 let start = read.as_ref().ok().map(|out| out.log_start);
                 let remote_start =
                     start.filter(|_| at.log_start < start).and_then(|it| state.remote_start(it));

@@ -227,6 +227,11 @@ impl Log {
         (first, self.epoch_at(first).or(cleaned.start_epoch))
     }
 
+    /// Returns the end of the segments that `cleaned` replaces, unless they have changed.
+    pub fn replaced_end(&self, cleaned: &CleanedSegment) -> Option<Offset> {
+        self.replaced_range(cleaned).map(|range| self.segments[range.end].base_offset)
+    }
+
     /// Starts to swap in a cleaned segment. Returns false if a deletion or truncation has changed the segments
     /// that it replaces. Otherwise the caller must call [`CleanedSegment::sync_dir`] and then [`Log::finish_swap`].
     pub fn begin_swap(&mut self, cleaned: &CleanedSegment, disposal: &Disposal) -> Result<bool, LogError> {

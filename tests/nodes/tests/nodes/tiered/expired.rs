@@ -113,6 +113,25 @@ fn a_leader_records_the_time_of_records_that_expire_before_their_upload() {
 }
 
 #[test]
+fn a_rebuilt_replica_learns_the_arrivals_of_records_that_are_only_remote() {
+    run(async {
+        let configs = [&CONFIGS[..], &[("retention.ms", "3600000")]].concat();
+        let (mut cluster, client, leader, _) = start_tiered(3, TIERED, &configs).await;
+        sleep(Duration::from_secs(70)).await;
+        write(&leader, 0..30).await;
+        wait_for_local_start(&leader, 20).await;
+        cluster.stop(3).await;
+        cluster.replace_disk(3, formatted(3));
+        cluster.boot(3).await;
+        sleep(Duration::from_secs(10)).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        let arrivals = |node| read_file(cluster.disk(node), Path::new("/data/t-0/kastle-arrivals"), 4_096);
+        assert_eq!(arrivals(3).expect("it was adopted"), arrivals(2).expect("it was noted"));
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn a_rebuilt_replica_learns_from_the_next_leader_that_records_expired_before_their_upload() {
     run(async {
         let limits = [("retention.ms", "150000"), ("message.timestamp.type", "LogAppendTime")];

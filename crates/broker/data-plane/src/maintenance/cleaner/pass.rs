@@ -16,9 +16,8 @@ use log::cleaner::{
     CleanedSegment, CleanerError, CleanerLimits, CleanerPass, CleanerStats, CleanerStep, CompactionConfig,
 };
 use log::deletion_hold::DeletionKind;
-use metadata::Image;
-use model::{AgreedTime, Offset};
-use removal::{Proposal, decide};
+use model::{AgreedTime, Offset, Timestamp, TrashCause};
+use removal::{Proposal, Reason, decide};
 use tokio::time::Instant;
 
 use crate::integrity::verify_unlisted;
@@ -27,7 +26,7 @@ use crate::maintenance::cleaner::throttle::CleanerThrottle;
 use crate::maintenance::cleaner::{
     PassPlan, find_cleanable, has_current_metadata, size_limit, waits_for_repair,
 };
-use crate::partitions::partition::Partition;
+use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::storage::disk_space::SpaceLevel;
 
@@ -74,13 +73,7 @@ async fn run_pass(
         return if may_retry { PassOutcome::Aborted } else { handle_log_error(partition, &error) };
     }
     let (owner, time) = (partition.clone(), plane.options.clock.agreed());
-    let metadata = plane.options.published.get();
-    match plane
-        .options
-        .blocking
-        .run(move || begin(&metadata.image, &owner, plan, horizon, limits, time))
-        .await
-    {
+    match plane.options.blocking.run(move || begin(&owner, plan, horizon, limits, time)).await {
         Ok(Some((cleaning, rules))) => run_steps(plane, partition, cleaning, rules, throttle).await,
         Ok(None) => PassOutcome::Aborted,
         Err(error) => handle_log_error(partition, &error),
@@ -174,7 +167,6 @@ fn is_compacted_by(partition: &Partition, rules: CompactionConfig) -> bool {
 
 /// Starts a pass if the log is still due. Also returns the settings that it applies.
 fn begin(
-    image: &Image,
     partition: &Partition,
     plan: PassPlan,
     horizon: Offset,
@@ -183,8 +175,7 @@ fn begin(
 ) -> Result<Option<(CleanerPass, CompactionConfig)>, LogError> {
     let mut state = partition.peek();
     let time = AgreedTime { confirmed: time.confirmed.min(plan.time), ..time };
-    let Some(cleanable) = find_cleanable(image, &mut state, plan.from, plan.removal.end, time.confirmed)?
-    else {
+    let Some(cleanable) = find_cleanable(&mut state, plan.from, plan.removal.end, time.confirmed)? else {
         return Ok(None);
     };
     if !size_limit::is_due(&state, cleanable)
@@ -199,6 +190,18 @@ fn begin(
     let tombstone_retention = rules.tombstone_retention.saturating_add(lag);
     let adjusted = CompactionConfig { replicated_offset: horizon, tombstone_retention, ..rules };
     log.begin_cleaning(&cleanable, &adjusted, limits, time.confirmed).map(|pass| Some((pass, rules)))
+}
+
+/// Returns a reason if only the producers' timestamps put the replaced records beyond `min.compaction.lag.ms`.
+fn early_compaction(state: &PartitionState, cleaned: &CleanedSegment, now: Timestamp) -> Option<Reason> {
+    let (log, lag) = (state.log.as_ref()?, state.settings.topic.compaction_lag_min);
+    let (end, age) = (log.replaced_end(cleaned)?, state.settings.arrival_retention()?);
+    (!lag.is_zero() && log.arrivals().has_recent(end, lag, now, age)).then(|| {
+        Reason::new(
+            TrashCause::CompactionChanged,
+            "compacted by the producers' timestamps, but not by LogAppendTime",
+        )
+    })
 }
 
 /// Swaps in a cleaned segment, unless the log or its `rules` have changed. Returns false if the old segments
@@ -231,6 +234,10 @@ fn swap(
             plane.protections(key, &state.settings).iter().find_map(|it| it.compaction_reason(first, epoch))
         });
         let evidence = plane.evidence(Some(partition.key.0));
+        let change = change.or_else(|| {
+            state.settings.early_expiry(&published.image)?;
+            early_compaction(&state, &cleaned, evidence.time.confirmed)
+        });
         let Ok(disposal) = decide(Proposal::Compaction { change: change.as_ref() }, &evidence).disposal()
         else {
             cleaned.discard();
