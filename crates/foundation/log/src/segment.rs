@@ -259,8 +259,8 @@ impl LogSegment {
         Ok(())
     }
 
-    /// Whether a read of `bytes_max` bytes from `offset` has been in the page cache since this process wrote or checked it,
-    /// estimated from both its ends. Any other reader may have loaded the rest without a check.
+    /// Whether a read of `bytes_max` bytes from `offset` has been in the page cache since this process wrote or checked it. That
+    /// is an estimate, because another program may have loaded it again.
     pub fn is_cached(&mut self, disk: &dyn Disk, dir: &Path, offset: Offset, bytes_max: usize) -> bool {
         if !self.indexes_loaded || self.summary.as_ref().is_some_and(|it| self.needs_digest(it, offset)) {
             return false;
@@ -271,7 +271,7 @@ impl LogSegment {
         if first >= self.loaded.end() && entry == self.last_offset_entry() {
             return true;
         }
-        // The read starts at the next index entry at the latest. Its end needs no lookup if it is the segment's.
+        // The read starts at the next index entry at the latest.
         let start = self.ceiling_by_position(position + 1).map_or(position, |entry| entry.position);
         let end = u32::try_from(bytes_max).ok().and_then(|bytes| start.checked_add(bytes));
         if first < self.loaded.end() {
@@ -283,11 +283,10 @@ impl LogSegment {
                 return false;
             }
         }
-        let is_cached = |position: u32| {
-            let is_recent = self.size - position <= RECENT_BYTES && position >= self.loaded.end();
-            is_recent || self.file(disk, dir).is_ok_and(|file| file.is_cached(u64::from(position), 1))
-        };
-        let is_hit = is_cached(position) && end.filter(|&end| end < self.size).is_none_or(is_cached);
+        // The last writes are assumed to be cached.
+        let end = end.unwrap_or(self.size).min(self.size.saturating_sub(RECENT_BYTES).max(self.loaded.end()));
+        let is_hit = end <= position
+            || self.file(disk, dir).is_ok_and(|it| it.is_cached(position.into(), (end - position) as usize));
         if !is_hit {
             self.loaded.record_miss(position, self.size);
         }

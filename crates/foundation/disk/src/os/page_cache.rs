@@ -30,11 +30,14 @@ const BLOCK_BYTES: usize = 2 << 20;
 /// Blocks are used only for this much readahead, since a fault also loads the block after its own.
 const BLOCKWISE_AHEAD_MIN: u64 = 2 * BLOCK_BYTES as u64;
 
-/// Whether the range is in the page cache, estimated from a few samples.
+/// Whether the range is in the page cache, estimated from a few samples and, where the kernel has it, the count of its pages.
 ///
 /// The fastest check is a read that does not wait. If it misses, the kernel starts to read small pages there, which may be
 /// wasted and prevent a huge page. With `expects_miss`, a slower check without that effect comes first.
 pub(super) fn contains(file: &File, position: u64, len: usize, expects_miss: bool) -> bool {
+    if lacks_pages(file, position, len) {
+        return false;
+    }
     samples(position, len).all(|position| {
         let is_resident = LazyCell::new(|| is_resident(file, position).unwrap_or(true));
         if expects_miss && !is_allocated(file, position) && !*is_resident {
@@ -89,12 +92,20 @@ fn load_block(file: &File, position: u64) -> io::Result<()> {
 
 /// Whether the page at `position` is known to be cached or being read. It is not known before Linux 6.5, or on OverlayFS.
 fn is_allocated(file: &File, position: u64) -> bool {
-    allocated_pages(file, position).is_ok_and(|pages| pages > 0)
+    allocated_pages(file, position, 1).is_ok_and(|pages| pages > 0)
 }
 
-/// Returns `cachestat`'s count of cached pages for the byte at `position`.
-fn allocated_pages(file: &File, position: u64) -> io::Result<u64> {
-    let range = cachestat_range { off: position, len: 1 };
+/// Whether only a part of the range is cached or being read. A count of 0 shows nothing: see [`is_allocated`].
+fn lacks_pages(file: &File, position: u64, len: usize) -> bool {
+    let page = rustix::param::page_size() as u64;
+    let pages = (position + len as u64).div_ceil(page) - position / page;
+    // The samples cover the first and the last page.
+    pages > 2 && allocated_pages(file, position, len as u64).is_ok_and(|count| (1..pages).contains(&count))
+}
+
+/// Returns `cachestat`'s count of cached pages for a range.
+fn allocated_pages(file: &File, position: u64, len: u64) -> io::Result<u64> {
+    let range = cachestat_range { off: position, len };
     let mut pages =
         cachestat { nr_cache: 0, nr_dirty: 0, nr_writeback: 0, nr_evicted: 0, nr_recently_evicted: 0 };
     // SAFETY: the kernel reads `range` and writes `pages`, which have its layout.
@@ -185,9 +196,11 @@ mod tests {
         let file = File::from(memfd_create("pages", MemfdFlags::CLOEXEC).expect("a file in memory"));
         file.write_all_at(b"a", 7 << 20).expect("enough memory");
         // A container's seccomp filter may deny the call.
-        let is_missing = allocated_pages(&file, 0)
+        let is_missing = allocated_pages(&file, 0, 1)
             .is_err_and(|it| matches!(it.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)));
         assert_eq!([0, 7 << 20].map(|position| is_allocated(&file, position)), [false, !is_missing]);
+        file.write_all_at(b"a", (7 << 20) - (512 << 10)).expect("enough memory");
+        assert_eq!(contains(&file, (7 << 20) - (512 << 10), (512 << 10) + 1, false), is_missing, "a hole");
     }
 
     #[test]

@@ -54,11 +54,12 @@ fn is_cached(segment: &mut LogSegment, offset: i64, batches: usize) -> bool {
 }
 
 #[test]
-fn a_read_is_cold_if_the_lookup_of_its_start_or_its_end_needs_the_disk() {
+fn a_read_is_cold_if_any_part_needs_the_disk() {
     assert!(is_cached(&mut partly_cached(), 10, 20));
     assert!(!is_cached(&mut partly_cached(), 60, 20), "the start is cold");
     assert!(!is_cached(&mut partly_cached(), 40, 20), "the end is cold");
-    assert!(is_cached(&mut partly_cached(), 40, 200), "the end of the segment needs no lookup");
+    assert!(!is_cached(&mut partly_cached(), 40, 200), "the middle is cold");
+    assert!(is_cached(&mut partly_cached(), 93, 200), "the last writes are not probed");
 }
 
 #[test]
