@@ -445,7 +445,7 @@ fn report_trash(id: i32, cause: &str, entries: &[&TrashEntry], report: &mut Heal
         ),
         "config-file-removed-records" => format!(
             "If the change was a mistake, correct the file on every broker that has it, restart them, and run \
-             `kastle trash restore {topic}`"
+             `kastle trash restore {topic}`. If they expired by their producers' timestamps, raise retention.ms first"
         ),
         _ => format!(
             "If the topic lacks them, `kastle trash restore {topic} --cause {cause}` restores them into a new topic"

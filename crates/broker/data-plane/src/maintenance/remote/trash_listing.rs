@@ -29,10 +29,14 @@ const READS_MAX: usize = 64;
 
 /// Returns the selected entries of the partitions that this broker leads. New leaders first load their manifests.
 pub async fn of_leaders(plane: &Arc<PlaneState>, query: &TrashQuery) -> TrashListing {
-    let Some(remote_logs) = plane.remote_logs.clone() else { return TrashListing::default() };
     let mut partitions = plane.partitions();
     partitions
         .retain(|it| query.selects_topic(it.name.topic.as_str(), it.key.0) && is_tiering_leader(&it.peek()));
+    let Some(remote_logs) = plane.remote_logs.clone() else {
+        // This broker's file lacks the remote storage.
+        let unread_topics = partitions.iter().map(|it| it.name.topic.to_string()).collect();
+        return TrashListing { unread_topics, ..TrashListing::default() };
+    };
     let is_loading = |partition: &&Arc<Partition>| {
         let state = partition.peek();
         lacks_manifest(&state) && !state.remote.is_failing()
