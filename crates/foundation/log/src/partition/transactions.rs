@@ -221,19 +221,20 @@ impl Log {
         index: usize,
         markers: &AbortMarkers,
     ) -> Result<(), LogError> {
-        let (base, mut required) = (self.segments[index].base_offset, markers.confirmed.clone());
-        // Compaction removes aborted records and their entries, but leaves the snapshots unchanged.
-        if !markers.leading.is_empty() && base >= self.compacted_end() {
-            let (producers, at) = self.producers_at(base)?;
-            let open = producers.states().filter(|it| at == base && it.transaction_start.is_some());
-            required.extend(open.filter_map(|it| markers.leading.get(&it.id.get())));
-        }
-        if required.is_empty() {
+        if markers.confirmed.is_empty() && markers.leading.is_empty() {
             return Ok(());
         }
         self.load_txn_index(index)?;
-        let entries = self.segments[index].txn_index.entries();
-        if required.iter().any(|offset| entries.binary_search_by_key(offset, |it| it.last_offset).is_err()) {
+        let (base, entries) = (self.segments[index].base_offset, self.segments[index].txn_index.entries());
+        let is_missing = |offset: &Offset| entries.binary_search_by_key(offset, |it| it.last_offset).is_err();
+        let mut is_incomplete = markers.confirmed.iter().any(is_missing);
+        let unindexed: Vec<i64> =
+            markers.leading.iter().filter(|(_, offset)| is_missing(offset)).map(|(id, _)| *id).collect();
+        // Compaction removes aborted records and their entries, but leaves the snapshots unchanged.
+        if !is_incomplete && !unindexed.is_empty() && base >= self.compacted_end() {
+            is_incomplete = self.has_open_transaction_before(index, &unindexed)?;
+        }
+        if is_incomplete {
             let incomplete = self.segments[index].txn_index.clone();
             self.rebuild_txn_index(index).inspect_err(|_| self.segments[index].txn_index = incomplete)?;
             // An upload or a cleaner pass in progress has the incomplete entries.
@@ -246,6 +247,20 @@ impl Log {
             return Ok(());
         }
         ignore_temporary(self.write_txn_index_checksums())
+    }
+
+    /// Whether one of the `producers` has an open transaction at the start of segment `index`. Without a snapshot there, only the
+    /// first verification of the segment replays the earlier ones.
+    fn has_open_transaction_before(&mut self, index: usize, producers: &[i64]) -> Result<bool, LogError> {
+        let base = self.segments[index].base_offset;
+        let (mut state, at) = self.producers_at(base)?;
+        if at != base {
+            if index == 0 || self.segments[index].summary.is_some() {
+                return Ok(false);
+            }
+            self.replay(&mut state, at, index - 1, |_, _| {})?;
+        }
+        Ok(state.states().any(|it| it.transaction_start.is_some() && producers.contains(&it.id.get())))
     }
 
     /// Rebuilds the transaction index of segment `index`.

@@ -8,7 +8,8 @@ use records::batch::{BatchBuilder, BatchProducer, EndMarker, NewRecord};
 
 use super::{because, last_entry, log_with_trash, open_at, open_trash, partition, path, restore_as_new};
 use crate::ClosedLog;
-use crate::partition::Log;
+use crate::partition::tests::integrity::{checkpoint, restart, verify};
+use crate::partition::{Log, RecoveryParams};
 use crate::segment::{LOG_SUFFIX, SNAPSHOT_SUFFIX, TRANSACTION_INDEX_SUFFIX, file_name};
 use crate::testing::erase;
 use crate::trash::Trash;
@@ -44,6 +45,23 @@ fn open_without_first_snapshot() -> (Log, Arc<Trash>) {
     log.flush().expect("no fault");
     disk.remove_file(&path(2, SNAPSHOT_SUFFIX)).expect("it exists");
     open_at(&disk, 2).expect("no fault")
+}
+
+#[test]
+fn a_verification_finds_an_abort_of_an_earlier_segment_if_only_the_segment_files_remain() {
+    let disk = MemDisk::new();
+    let (mut log, _trash) = log_with_trash(&disk, 1_000);
+    write_transactions(&mut log);
+    log.roll(log.end_offset()).expect("no fault");
+    write_marker(&mut log, 3, 1, true);
+    log.close().expect("no fault");
+    for file in disk.list(&log.dir).expect("no fault").iter().filter(|it| !it.name.ends_with(LOG_SUFFIX)) {
+        disk.remove_file(&log.dir.join(&file.name)).expect("it exists");
+    }
+    let params = RecoveryParams { clean_shutdown: true, synced_prefix: None, ..checkpoint(&log) };
+    let mut log = restart(&log, params);
+    assert_eq!(verify(&mut log), []);
+    assert_outcomes(&mut log, true);
 }
 
 #[test]
