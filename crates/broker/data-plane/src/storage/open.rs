@@ -150,8 +150,8 @@ pub fn open_all(load_options: &LoadOptions) -> Result<LoadedLogs, DataPlaneError
     let (disk, mut found) = (load_options.disk.as_ref(), FoundLogs::default());
     let (mut checkpointed, mut failed) = (Vec::new(), BTreeMap::new());
     for (index, dir) in load_options.dirs.iter().enumerate() {
-        let lines = read_checkpoints(disk, dir)?;
-        match collect(load_options, (index, dir), &lines, &mut found) {
+        let (lines, is_start_unknown) = read_checkpoints(disk, dir)?;
+        match collect(load_options, (index, dir), &lines, is_start_unknown, &mut found) {
             Err(error @ DataPlaneError::LogDir { .. }) => {
                 found.paths.retain(|_, path| !path.starts_with(dir));
                 failed.insert(index, error);
@@ -254,9 +254,10 @@ fn open_in_parallel(load_options: &LoadOptions, jobs: &[LoadJob]) -> BTreeMap<To
 /// The checkpoint entries of one log directory, in the order of [`PER_LOG_CHECKPOINTS`].
 type CheckpointEntries = [CheckpointOffsets; PER_LOG_CHECKPOINTS.len()];
 
-/// An unreadable checkpoint is treated as empty. Zero is always safe, and only causes more recovery.
-fn read_checkpoints(disk: &dyn Disk, dir: &Path) -> Result<CheckpointEntries, DataPlaneError> {
-    let mut checkpointed = CheckpointEntries::default();
+/// An unreadable checkpoint is treated as empty. Zero only causes more recovery, except as a log start offset. So this
+/// also returns whether those are unknown.
+fn read_checkpoints(disk: &dyn Disk, dir: &Path) -> Result<(CheckpointEntries, bool), DataPlaneError> {
+    let (mut checkpointed, mut is_start_unknown) = (CheckpointEntries::default(), false);
     for (lines, name) in checkpointed.iter_mut().zip(PER_LOG_CHECKPOINTS) {
         match checkpoint::read(disk, dir, name) {
             Ok(read) => *lines = read,
@@ -265,10 +266,11 @@ fn read_checkpoints(disk: &dyn Disk, dir: &Path) -> Result<CheckpointEntries, Da
             }
             Err(error) => {
                 tracing::warn!(dir = %dir.display(), name, %error, "cannot read a checkpoint; assuming offset 0 for its logs");
+                is_start_unknown |= name == LOG_START;
             }
         }
     }
-    Ok(checkpointed)
+    Ok((checkpointed, is_start_unknown))
 }
 
 /// Lowers or removes the checkpoint entries of logs that are shorter than recorded, or missing. Such a log
@@ -312,6 +314,7 @@ fn collect(
     load_options: &LoadOptions,
     (index, dir): (usize, &Path),
     [recovery, high_watermarks, start]: &CheckpointEntries,
+    is_start_unknown: bool,
     FoundLogs { jobs, paths, moving, replaced, duplicates }: &mut FoundLogs,
 ) -> Result<(), DataPlaneError> {
     let disk = load_options.disk.as_ref();
@@ -366,6 +369,7 @@ fn collect(
             was_killed: !load_options.was_clean && !load_options.lost_power,
             recovery_point: at(recovery),
             start_offset: at(start),
+            is_start_unknown,
             verifies_start: true,
             first_dirty: at(&cleaned),
             synced_prefix: prefixes.get(&partition).copied(),

@@ -61,7 +61,9 @@ impl Log {
             self.manifest.contents.start.map(|(start, _)| start).filter(|it| Some(*it) == stored_start);
         // A crash may have interrupted a restore that lowered the start.
         agreed
-            .filter(|_| params.clean_shutdown && params.start_offset == Offset::ZERO)
+            .filter(|_| {
+                params.is_start_unknown || (params.clean_shutdown && params.start_offset == Offset::ZERO)
+            })
             .unwrap_or(params.start_offset)
     }
 

@@ -234,3 +234,13 @@ fn an_epoch_that_starts_in_damage_survives_the_recovery_of_deleted_batches() {
     let log = restart(&log, RecoveryParams { clean_shutdown: true, start_offset, ..checkpoint(&log) });
     assert_eq!((damage(&log), log.last_fetched_epoch()), (vec![(2, 6)], Some(LeaderEpoch::new(1))));
 }
+
+#[test]
+fn deleted_records_do_not_return_after_a_crash_with_an_unreadable_start_checkpoint() {
+    let mut log = filled(&MemDisk::new(), SEGMENT_BYTES);
+    let reason = Reason::new(TrashCause::RecordsDeleted, "by a test");
+    log.advance_start_offset(Offset::new(14), &Disposal::Trash(reason)).expect("no fault");
+    log.persist_start_offset().expect("no fault");
+    let params = RecoveryParams { start_offset: Offset::ZERO, is_start_unknown: true, ..checkpoint(&log) };
+    assert_eq!(restart(&log, params).start_offset().get(), 14);
+}
