@@ -68,6 +68,8 @@ pub struct DamagedSegment {
     pub offsets: Range<Offset>,
     /// Whether a digest covers its damage.
     pub has_digest: bool,
+    /// Whether nothing is stored about its batches, so that its file may be that of another log.
+    pub is_unlisted: bool,
     /// Whether the topic is compacted.
     pub is_compacted: bool,
     /// The offsets whose loss a user has accepted.
@@ -79,7 +81,7 @@ pub struct DamagedSegment {
 pub enum RepairMethod {
     /// Fetches the damaged ranges, except for those that are `kept` damaged.
     Ranges { kept: OffsetSet },
-    /// Fetches the segment, which may have a fault that was not located.
+    /// Fetches the segment, which may have a fault that was not located, or belong to another log.
     Segment,
     /// Replaces the compacted part with that of one replica.
     Compacted { peer_end: Offset, tombstone_end: Offset },
@@ -122,7 +124,9 @@ impl DamagedSegment {
         let (damage, copies) = (self.damage(), available(sources));
         assert!(!damage.is_empty(), "an intact segment is repaired");
         let ranges = RepairMethod::Ranges { kept: OffsetSet::default() };
-        let mut plans = from_each(&ranges, &damage, &copies, self.has_digest);
+        let whole = from_each(&RepairMethod::Segment, &self.offsets.clone().into(), &copies, false);
+        let mut plans = if self.is_unlisted { whole.clone() } else { Vec::new() };
+        plans.extend(from_each(&ranges, &damage, &copies, self.has_digest));
         let compacted: Vec<_> = copies.iter().filter_map(|it| self.replace_compacted(*it, &copies)).collect();
         let loss = self.with_loss(sources);
         // A loss looks like compaction, but is no reason to replace all records before it.
@@ -131,7 +135,7 @@ impl DamagedSegment {
         }
         plans.extend(loss);
         if self.has_digest {
-            plans.extend(from_each(&RepairMethod::Segment, &self.offsets.clone().into(), &copies, false));
+            plans.extend(whole);
         }
         let kept = ranges_with(&damage, &assign(&damage, &copies, confirmed).1);
         if !kept.is_empty() && kept != damage {

@@ -36,7 +36,7 @@ pub enum DamageCause {
     Unreadable,
 }
 
-/// The offsets between the last batch of an unlisted segment and the next segment. They were compacted or lost.
+/// Offsets of an unlisted segment that have no batch. They were compacted or lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     /// The offsets. Never empty.
@@ -45,10 +45,10 @@ pub struct Gap {
     pub follows_compaction: bool,
 }
 
-/// Stops reads after the last batch of a segment, if a [`Gap`] follows it.
+/// Stops reads at a [`Gap`] of a segment.
 #[derive(Clone, Debug, Default)]
 pub struct GapHold {
-    /// The gap, once a verification has left it undecided.
+    /// The first gap that a verification has left undecided.
     pub undecided: Option<Gap>,
     /// Whether consumers may cross it.
     pub is_passable: bool,

@@ -188,6 +188,8 @@ pub struct Log {
     arrivals: Arrivals,
     /// See [`Log::tombstone_end`].
     tombstone_end: Offset,
+    /// See [`Log::hold_inner_gaps`].
+    holds_inner_gaps: bool,
     /// Descriptions of the corrupt files that were repaired or discarded.
     repairs: Vec<String>,
     manifest: Box<ManifestFile>,

@@ -85,7 +85,7 @@ pub struct LogSegment {
     pub damage: Vec<Damage>,
     /// Set once a read has found an unexpected base offset or leader epoch.
     pub header_mismatch: Option<HeaderMismatch>,
-    /// Set while a closed segment may end with an unexplained gap.
+    /// Set while a closed segment may end with an unexplained gap, and while any gap is undecided.
     pub gap_hold: Option<Box<GapHold>>,
 }
 

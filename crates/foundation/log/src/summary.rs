@@ -44,6 +44,18 @@ pub(crate) struct SummaryCheck {
 /// The remaining fields of a stored line.
 pub(crate) struct Fields<'a>(Split<'a, char>);
 
+/// Whether compaction has removed records from a batch, or has marked its tombstones.
+#[inline]
+pub(crate) fn shows_compaction(header: &BatchHeader) -> bool {
+    header.count <= header.last_offset_delta || header.has_delete_horizon()
+}
+
+/// Whether a batch starts above `next`. The header of a compressed message of format 0 or 1 has only its last offset.
+#[inline]
+pub(crate) fn skips_offsets(header: &BatchHeader, next: Offset) -> bool {
+    header.base_offset > next && !header.is_legacy_wrapper()
+}
+
 impl Digest {
     /// Returns the digest of one batch. Fields under the CRC are included, so that a scan of headers detects their change.
     #[inline]
@@ -99,9 +111,9 @@ impl SegmentSummary {
     /// Adds the next batch.
     #[inline]
     pub fn push(&mut self, header: &BatchHeader) {
-        if header.count <= header.last_offset_delta || header.has_delete_horizon() {
+        if shows_compaction(header) {
             self.gaps_end = header.next_offset();
-        } else if header.base_offset > self.end && !header.is_legacy_wrapper() {
+        } else if skips_offsets(header, self.end) {
             self.gaps_end = header.base_offset;
         }
         if self.size == 0 {

@@ -7,6 +7,7 @@
 //! If only the digest differs, the leader epoch cache locates a changed epoch. Otherwise all that it covers is damaged.
 
 pub(crate) mod aborts;
+pub(crate) mod inner_gaps;
 pub(crate) mod reader;
 
 use std::io;
@@ -25,6 +26,7 @@ use crate::index::{OffsetEntry, SparseIndex};
 use crate::segment::{BatchCursor, FileBatch, INDEX_SUFFIX, LOG_SUFFIX, SegmentId, file_name};
 use crate::summary::{Digest, SegmentSummary, SummaryCheck};
 use aborts::AbortMarkers;
+use inner_gaps::InnerGaps;
 use reader::BlockReader;
 
 /// Further damage in a segment extends its last range, which bounds the manifest and the number of fetches.
@@ -37,7 +39,7 @@ const CHAIN_BYTES: u32 = 16 << 20;
 pub struct VerifyOptions {
     /// Whether to read the device instead of the page cache.
     pub bypasses_cache: bool,
-    /// Whether a gap after an unlisted segment is damage, unless the caller allows or defers it.
+    /// Whether a [`Gap`] of an unlisted segment is damage, unless the caller allows or defers it.
     pub forbids_gaps: bool,
 }
 
@@ -90,6 +92,8 @@ pub struct Verifier {
     /// The listed batches whose epoch differs from the cache.
     other_epochs: Vec<Damage>,
     pub(crate) damage: Vec<Damage>,
+    inner_gaps: InnerGaps,
+    /// The first gap that was deferred.
     pub(crate) undecided: Option<Gap>,
     pub(crate) aborts: AbortMarkers,
 }
@@ -109,7 +113,7 @@ impl SegmentView {
 }
 
 impl Verifier {
-    pub(crate) fn new(view: SegmentView, options: VerifyOptions) -> Self {
+    pub(crate) fn new(view: SegmentView, options: VerifyOptions, inner_gaps: InnerGaps) -> Self {
         Self {
             check: SummaryCheck::new(view.offsets.start, view.expected),
             view,
@@ -124,6 +128,7 @@ impl Verifier {
             corrected: Digest::default(),
             other_epochs: Vec::new(),
             damage: Vec::new(),
+            inner_gaps,
             undecided: None,
             aborts: AbortMarkers::default(),
         }
@@ -151,24 +156,27 @@ impl Verifier {
             || self.reader.as_ref().is_some_and(|it| it.len < self.view.size)
     }
 
-    /// Returns the offsets that are damaged only because of [`VerifyOptions::forbids_gaps`].
-    pub fn gap(&self) -> Option<Gap> {
-        let (gap, earlier) = self.damage.split_last().filter(|(it, _)| it.span.is_empty())?;
+    /// Returns the offsets that are damaged only because of [`VerifyOptions::forbids_gaps`], in order.
+    pub fn gaps(&self) -> Vec<Gap> {
         // Skipped damage looks like compaction too.
-        let follows_compaction =
-            self.check.actual.gaps_end > earlier.last().map_or(Offset::ZERO, |it| it.offsets.end);
-        Some(Gap { offsets: gap.offsets.clone(), follows_compaction })
+        let skipped_end = self.damage.iter().rfind(|it| !it.span.is_empty()).map(|it| it.offsets.end);
+        let has_other_gaps = self.check.actual.gaps_end > skipped_end.unwrap_or_default();
+        let gap = |it: &Damage| Gap {
+            offsets: it.offsets.clone(),
+            follows_compaction: has_other_gaps && it.offsets.end == self.view.offsets.end,
+        };
+        self.damage.iter().filter(|it| it.span.is_empty()).map(gap).collect()
     }
 
-    /// Leaves the [gap](Self::gap) undecided, and its segment unlisted.
-    pub fn defer_gap(&mut self) {
-        self.undecided = self.gap();
-        self.allow_gap();
+    /// Leaves one of the [gaps](Self::gaps) undecided, and its segment unlisted.
+    pub fn defer_gap(&mut self, gap: &Gap) {
+        self.undecided.get_or_insert_with(|| gap.clone());
+        self.allow_gap(gap);
     }
 
-    /// Attributes the [gap](Self::gap) to compaction.
-    pub fn allow_gap(&mut self) {
-        self.damage.retain(|it| !it.span.is_empty());
+    /// Attributes one of the [gaps](Self::gaps) to compaction.
+    pub fn allow_gap(&mut self, gap: &Gap) {
+        self.damage.retain(|it| it.offsets != gap.offsets);
     }
 
     /// Verifies about `bytes_max` bytes, and returns their number. An error is no sign of damage.
@@ -251,6 +259,8 @@ impl Verifier {
         if follows_damage {
             let damage = self.corrupt(next..first, self.intact_end()..position);
             add_range(&mut self.damage, damage);
+        } else {
+            self.inner_gaps.push(&batch, next);
         }
         self.accept(batch, first);
     }
@@ -372,6 +382,7 @@ impl Verifier {
     fn finish(&mut self, reader: &BlockReader) {
         self.is_done = true;
         let mut found = std::mem::take(&mut self.damage);
+        found.extend(self.inner_gaps.damage(self.view.offsets.start));
         found.extend(self.damaged_tail(reader));
         if let Some(expected) = self.check.expected.filter(|_| !self.check.has_passed()) {
             if found.iter().any(|it| it.span.start < expected.size) || self.corrected == expected.digest {

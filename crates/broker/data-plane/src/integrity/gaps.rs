@@ -1,4 +1,4 @@
-//! Decides whether offsets that no manifest explains are damage: a gap after an unlisted segment, or before the first one.
+//! Decides whether offsets that no manifest explains are damage: a gap in an unlisted segment, or before the first one.
 //!
 //! Compaction and retention can leave the same files as a lost segment. So a gap is damage only if another replica has a
 //! record in it. Where either log may be compacted, that record must be [live](super::live_keys). Without another

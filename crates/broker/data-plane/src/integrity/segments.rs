@@ -116,7 +116,7 @@ impl RangeVerification {
             read => read?,
         };
         plane.integrity.stats().verified_bytes += bytes;
-        Box::pin(self.decide_gap(&mut verifier)).await;
+        Box::pin(self.decide_gaps(&mut verifier)).await;
         let end = verifier.offsets().end;
         if !verifier.is_done() {
             self.verifier = Some(verifier);
@@ -132,19 +132,20 @@ impl RangeVerification {
         if self.undecided_gap.is_some() { Err(self.interrupted(reason)) } else { Ok(()) }
     }
 
-    /// Removes a gap from the result unless it is damage.
-    async fn decide_gap(&mut self, verifier: &mut Verifier) {
-        let Some(gap) = verifier.gap() else { return };
-        match gaps::is_damage(&self.plane, &self.partition, &gap).await {
-            Some(true) => {}
-            Some(false) => verifier.allow_gap(),
-            None => {
-                tracing::info!(
-                    partition = %self.partition.name, from = %gap.offsets.start, end = %gap.offsets.end,
-                    "waiting for another replica to decide whether a gap in a log is damage"
-                );
-                verifier.defer_gap();
-                self.undecided_gap = Some(gap);
+    /// Removes each gap from the result unless it is damage.
+    async fn decide_gaps(&mut self, verifier: &mut Verifier) {
+        for gap in verifier.gaps() {
+            match gaps::is_damage(&self.plane, &self.partition, &gap).await {
+                Some(true) => {}
+                Some(false) => verifier.allow_gap(&gap),
+                None => {
+                    tracing::info!(
+                        partition = %self.partition.name, from = %gap.offsets.start, end = %gap.offsets.end,
+                        "waiting for another replica to decide whether a gap in a log is damage"
+                    );
+                    verifier.defer_gap(&gap);
+                    self.undecided_gap = Some(gap);
+                }
             }
         }
     }

@@ -65,6 +65,7 @@ impl LocalReplica {
                 log_start: log.start_offset(),
                 offsets: damage.segment.max(log.start_offset())..whole.offsets().end,
                 has_digest: log.can_prove_repair(damage.offsets.start),
+                is_unlisted: log.is_unlisted(damage.offsets.start),
                 is_compacted: state.settings.topic.cleanup.compact,
                 accepted,
             };

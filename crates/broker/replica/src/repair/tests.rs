@@ -46,6 +46,7 @@ fn check(local: &str, peers: &[&str], expected: &str) {
         log_start: Offset::ZERO,
         offsets: Offset::new(10)..Offset::new(30),
         has_digest: !local.contains("unverified"),
+        is_unlisted: local.contains("unlisted"),
         is_compacted: local.contains("cleaner"),
     };
     let describe = |plan: &RepairPlan| {
@@ -67,6 +68,12 @@ fn ranges_come_from_the_copies_that_have_them() {
     check("damage=12..16", &["damage=12..14", "damage=14..16"], "ranges 1 2; segment 1 2; segment 1 2");
     check("damage=12..16", &["start=20", "down"], "");
     check("damage=12..14,20..22", &["damage=13..14"], "keep(12-13) 1");
+}
+
+#[test]
+fn an_unlisted_segment_is_fetched_as_a_whole_if_the_copies_have_it() {
+    check("damage=12..16 unverified unlisted", &[""], "segment 1; ranges 1");
+    check("damage=12..16 unverified unlisted", &["damage=20..22"], "ranges 1");
 }
 
 #[test]

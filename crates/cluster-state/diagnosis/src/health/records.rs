@@ -261,7 +261,7 @@ fn fault_fix(cluster: &ClusterObservation, node: &NodeObservation, fault: &Repli
         ),
         (fault_kind::GAP_UNDECIDED, _) => format!(
             "start the other brokers of {topic}-{partition}, with their disks: they may have these records. Consumers, \
-             uploads and compaction can wait until then. If a broker cannot return, see \"Gaps between segments\" in \
+             uploads and compaction can wait until then. If a broker cannot return, see \"Gaps\" in \
              docs/operations/repair.md"
         ),
         (fault_kind::TIERING_UNSET, _) => format!(

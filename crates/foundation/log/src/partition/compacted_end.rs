@@ -10,6 +10,8 @@ use model::Offset;
 use crate::dirs::log_dir::TOMBSTONE_END_FILE;
 use crate::error::LogError;
 use crate::partition::Log;
+use crate::partition::listing::ignore_temporary;
+use crate::partition::open::RecoveryParams;
 
 /// The name of the file in the partition directory.
 pub const FILE_NAME: &str = crate::dirs::log_dir::COMPACTED_END_FILE;
@@ -30,6 +32,20 @@ impl Log {
             self.prepare_write()?;
             self.write_offset_file(TOMBSTONE_END_FILE, end)?;
             self.tombstone_end = end;
+        }
+        Ok(())
+    }
+
+    /// Raises [`Log::tombstone_end`] over all that Kafka or release 0.4 has compacted, because they do not record it.
+    pub(super) fn assume_removed_tombstones(&mut self, params: &RecoveryParams) -> Result<(), LogError> {
+        let manifest = &self.manifest.contents;
+        let is_unrecorded = params.synced_prefix.is_none() && manifest.segments.is_empty();
+        // A checkpoint above the end belongs to an earlier log with this name.
+        if is_unrecorded
+            && manifest.compacted_end < params.first_dirty
+            && params.first_dirty <= self.end_offset
+        {
+            ignore_temporary(self.set_tombstone_end(self.tombstone_end.max(params.first_dirty)))?;
         }
         Ok(())
     }

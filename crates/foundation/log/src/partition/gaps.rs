@@ -1,16 +1,19 @@
 //! Stops reads, lookups, uploads, compaction, copies and repairs at a gap that the manifest does not explain.
 //!
-//! Only a closed, unlisted segment can end with such a gap. Its hold ends when it is found to have none, or when a
-//! verification lists the segment or records the gap as damage.
+//! Only an unlisted segment can have such a gap. A closed one has a hold from the start, which ends when its batches are found
+//! to reach its end. A gap before a batch is found by the first read or verification that reaches it. The verification then
+//! lists the segment, records the gap as damage, or holds it as undecided.
 
 use std::ops::Range;
 
 use model::Offset;
+use records::batch::BatchHeader;
 
-use crate::damage::Gap;
+use crate::damage::{Gap, GapHold};
 use crate::error::LogError;
 use crate::log_end::LogEnd;
 use crate::partition::Log;
+use crate::summary::skips_offsets;
 
 impl Log {
     /// Puts a hold on each possible gap of a newly opened log. The caller must have them decided. Does no IO.
@@ -19,6 +22,38 @@ impl Log {
             segment.gap_hold.get_or_insert_default();
         }
         self.manifest.is_start_undecided = self.lacks_oldest_segments();
+    }
+
+    /// Also stops at the gaps before batches, above the compacted part. Only other replicas can decide those.
+    pub fn hold_inner_gaps(&mut self) {
+        self.holds_inner_gaps = true;
+    }
+
+    /// Returns the offset up to which gaps before the batches of segment `index` need no decision, or `None` if none does.
+    pub(super) fn legitimate_gaps_end(&self, index: usize) -> Option<Offset> {
+        (self.holds_inner_gaps && self.segments[index].summary.is_none()).then(|| self.compacted_end())
+    }
+
+    /// Fails if a read of `from`, which has found `first` in segment `index`, would skip offsets that need a decision.
+    pub(super) fn check_inner_gap(
+        &mut self,
+        index: usize,
+        from: Offset,
+        first: &BatchHeader,
+        crosses: fn(&GapHold) -> bool,
+    ) -> Result<(), LogError> {
+        let from = from.max(self.segments[index].base_offset);
+        if !skips_offsets(first, from)
+            || self.legitimate_gaps_end(index).is_none_or(|it| first.base_offset <= it)
+        {
+            return Ok(());
+        }
+        let is_undecided = |it: &&GapHold| it.undecided.as_ref().is_some_and(|it| it.offsets.start <= from);
+        match self.segments[index].gap_hold.as_deref().filter(is_undecided) {
+            Some(hold) if !crosses(hold) => Err(self.gap_error(first.base_offset)),
+            None if !crosses(&GapHold::default()) => self.report_mismatch(index, from),
+            _ => Ok(()),
+        }
     }
 
     /// Treats the offsets from `start` to the first segment as missing, although the epoch checkpoint does not show that.
@@ -108,10 +143,23 @@ impl Log {
     pub(super) fn check_gaps_passable(&mut self, end: Offset) -> Result<(), LogError> {
         for index in self.segment_range(&(self.start_offset..end)) {
             let gap_end = self.segment_end(index);
-            let is_held = self.segments[index].gap_hold.as_ref().is_some_and(|it| !it.is_passable);
-            if is_held && gap_end <= end && self.find_batch(index, gap_end.plus(-1))?.0.is_none() {
+            let Some(hold) = self.segments[index].gap_hold.as_ref().filter(|it| !it.is_passable) else {
+                continue;
+            };
+            if let Some(gap) = hold.undecided.as_ref().filter(|it| it.offsets.end <= end) {
+                return Err(self.gap_error(gap.offsets.end));
+            }
+            if gap_end <= end && self.find_batch(index, gap_end.plus(-1))?.0.is_none() {
                 return Err(self.gap_error(gap_end));
             }
+        }
+        // No verification may have found a gap just before `end` yet.
+        if end > self.start_offset
+            && let (before, index) = (end.plus(-1), self.segment_index(end.plus(-1)))
+            && self.legitimate_gaps_end(index).is_some()
+            && let Some(first) = self.find_batch(index, before)?.0
+        {
+            self.check_inner_gap(index, before, &first.header, |it| it.is_passable)?;
         }
         Ok(())
     }

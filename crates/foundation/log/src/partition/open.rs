@@ -186,6 +186,7 @@ impl Log {
             log.scan_around_damage(|log| log.reload_producers(rescanned))?;
         }
         log.compare_end(&params);
+        log.assume_removed_tombstones(&params)?;
         log.finish_comparison(params.first_dirty)?;
         log.store_suspicion()?;
         log.store_start()?;
@@ -233,6 +234,7 @@ impl Log {
             untracked_epoch: Default::default(),
             arrivals: Default::default(),
             tombstone_end: Offset::ZERO,
+            holds_inner_gaps: false,
             repairs: Vec::new(),
             manifest: Box::default(),
             intents: Box::default(),

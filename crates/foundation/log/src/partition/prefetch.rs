@@ -31,6 +31,7 @@ impl Log {
         log.segments = self.segments.clone();
         (log.start_offset, log.end_offset, log.truncations) =
             (self.start_offset, self.end_offset, self.truncations);
+        log.holds_inner_gaps = self.holds_inner_gaps;
         // Poisoning the copy prevents all writes, including those of rebuilt indexes.
         log.poisoned = true;
         LogPrefetcher(log)

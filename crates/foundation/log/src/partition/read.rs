@@ -12,6 +12,7 @@ use crate::damage::GapHold;
 use crate::error::LogError;
 use crate::partition::Log;
 use crate::segment::{FileBatch, ScanError};
+use crate::summary::skips_offsets;
 
 /// The number of batches without records that a consumer's read skips in one segment, and the number of such segments.
 const EMPTY_BATCHES_MAX: usize = 64;
@@ -182,18 +183,17 @@ impl Log {
                 return Err(LogError::Corrupt { path: self.segments[index].path(&self.dir), reason });
             }
             self.check_first_batch(index, from, Some(&first.header))?;
+            self.check_inner_gap(index, from, &first.header, crosses)?;
             if first.header.next_offset() > upper {
                 return Ok(None);
             }
             let mut read_end = self.find_read_end(index, &first, max_bytes, upper)?;
-            let only_first = ReadEnd { end: first.end(), end_offset: first.header.next_offset(), ..read_end };
             if read_end.end == first.position && at_least_one {
-                read_end = only_first;
+                read_end = ReadEnd { end: first.end(), end_offset: first.header.next_offset(), ..read_end };
             }
-            let end = self.verify_offset_order(index, &first, read_end.end)?;
+            let ReadEnd { end, end_offset, has_more } = self.verify_offset_order(index, &first, read_end)?;
             let len = (end - first.position) as usize;
-            let end_offset = if end < read_end.end { only_first.end_offset } else { read_end.end_offset };
-            let (position, has_more) = (u64::from(first.position), read_end.has_more || precedes_damage);
+            let (position, has_more) = (u64::from(first.position), has_more || precedes_damage);
             let slice = FileSlice { file, position, len, has_more, end_offset };
             return Ok((len > 0).then_some((index, slice)));
         }
@@ -340,12 +340,18 @@ impl Log {
         Ok(ReadEnd { end, end_offset: segment_end, has_more: segment_end < upper })
     }
 
-    /// Verifies that the batches from `first` to position `end` have increasing offsets, which the CRC does
-    /// not cover, and returns the end of the valid part. Skips batches that this process wrote or has already
+    /// Verifies that the batches of a read from `first` on have increasing offsets, which the CRC does not cover, and no
+    /// gap that needs a decision. Returns the end of the valid part. Skips batches that this process wrote or has already
     /// verified.
-    fn verify_offset_order(&mut self, index: usize, first: &FileBatch, end: u32) -> Result<u32, LogError> {
-        let segment = &self.segments[index];
-        let Some(from) = segment.first_unverified_position(first.position, end) else { return Ok(end) };
+    fn verify_offset_order(
+        &mut self,
+        index: usize,
+        first: &FileBatch,
+        read: ReadEnd,
+    ) -> Result<ReadEnd, LogError> {
+        let (segment, end) = (&self.segments[index], read.end);
+        let Some(from) = segment.first_unverified_position(first.position, end) else { return Ok(read) };
+        let gaps_end = self.legitimate_gaps_end(index);
         let segment_end = self.segments.get(index + 1).map_or(self.end_offset, |next| next.base_offset);
         let mut cursor = segment.cursor(self.segment_file(index)?, from);
         let mut last: Option<FileBatch> = None;
@@ -353,12 +359,21 @@ impl Log {
             let next = match cursor.next() {
                 Ok(next) => next,
                 // The reader detects a malformed batch itself.
-                Err(ScanError::Batch { .. }) => return Ok(end),
+                Err(ScanError::Batch { .. }) => return Ok(read),
                 Err(error) => return Err(self.scan_error(segment, error)),
             };
+            if let (Some(last), Some(next), Some(gaps_end)) = (last, next, gaps_end)
+                && skips_offsets(&next.header, last.header.next_offset().max(gaps_end))
+            {
+                let has_more = read.has_more || last.end() < end;
+                return Ok(ReadEnd { end: last.end(), end_offset: last.header.next_offset(), has_more });
+            }
             let start = next.map_or(segment_end, |next| next.header.base_offset);
             match last.filter(|last| last.header.next_offset() > start) {
-                Some(overlapping) if overlapping.position > first.position => return Ok(overlapping.position),
+                Some(overlapping) if overlapping.position > first.position => {
+                    let end_offset = overlapping.header.base_offset.min(read.end_offset);
+                    return Ok(ReadEnd { end: overlapping.position, end_offset, ..read });
+                }
                 Some(overlapping) => {
                     let (position, batch_end) = (overlapping.position, overlapping.header.next_offset());
                     let reason = format!(
@@ -372,6 +387,6 @@ impl Log {
             }
         }
         self.segments[index].mark_order_verified(from, end);
-        Ok(end)
+        Ok(read)
     }
 }

@@ -63,6 +63,11 @@ impl Log {
             .all(|it| self.start_offset <= it.offsets.start && it.offsets.end <= covered_end)
     }
 
+    /// Whether the manifest lists no batch of the segment that has offset `at`.
+    pub fn is_unlisted(&self, at: Offset) -> bool {
+        self.expected_summary(self.segment_index(at)).is_none_or(|it| it.size == 0)
+    }
+
     /// Whether the transaction state includes the damaged batches.
     pub fn knows_outcomes(&self) -> bool {
         self.damage_in(self.start_offset..self.end_offset).all(|it| it.unstable_from.is_none())

@@ -12,6 +12,7 @@ use crate::manifest::Replacement;
 use crate::partition::Log;
 use crate::segment::{HeaderMismatch, LogSegment};
 use crate::summary::Digest;
+use crate::verifier::inner_gaps::InnerGaps;
 use crate::verifier::{SegmentView, Verifier, VerifyOptions, VerifyOutcome};
 
 impl Log {
@@ -323,11 +324,16 @@ impl Log {
         let segment = &self.segments[index];
         let is_unlisted = segment.summary.is_none() && index + 1 < self.segments.len();
         // Weaker options must not end known damage.
+        let (inner, last): (Vec<_>, Vec<_>) = (segment.damage.iter().filter(|it| it.span.is_empty()))
+            .partition(|it| it.span.start < segment.size && it.offsets.end < end);
+        let inner_gaps = InnerGaps::new(
+            self.legitimate_gaps_end(index).filter(|_| options.forbids_gaps),
+            inner.into_iter().map(|it| it.offsets.clone()).collect(),
+        );
         let options = VerifyOptions {
             bypasses_cache: options.bypasses_cache || !segment.damage.is_empty(),
-            forbids_gaps: segment.damage.iter().any(|it| it.span.is_empty())
-                || (options.forbids_gaps && is_unlisted),
+            forbids_gaps: !last.is_empty() || (options.forbids_gaps && is_unlisted),
         };
-        Verifier::new(self.segment_view(index, end), options)
+        Verifier::new(self.segment_view(index, end), options, inner_gaps)
     }
 }

@@ -88,6 +88,29 @@ fn only_a_follower_that_missed_removed_tombstones_and_markers_copies_the_log_aga
 }
 
 #[test]
+fn a_follower_that_missed_tombstones_under_an_earlier_release_copies_the_log_again() {
+    run(async {
+        let (mut cluster, client) = start("1").await;
+        let mut writer = RecordWriter::new(&client, "t");
+        writer.put(None, "deleted", Some("old")).await;
+        let snapshot = cluster.disk(3).deep_copy();
+        let tombstone = writer.put(None, "deleted", None).await;
+        compact_away(&mut writer, tombstone).await;
+        cluster.stop(3).await;
+        cluster.stop(2).await;
+        cluster.replace_disk(3, snapshot);
+        let (disk, data) = (cluster.disk(2), Path::new("/data"));
+        let log = data.join("t-0");
+        for path in
+            [log.join(MANIFEST_FILE), log.join("kastle-tombstone-end"), data.join(prefixes::FILE_NAME)]
+        {
+            disk.remove_file(&path).expect("it exists");
+        }
+        assert_eq!(restart_and_fail_over(&mut cluster).await, writer.latest());
+    });
+}
+
+#[test]
 fn a_follower_of_a_rolled_back_leader_copies_the_values_again_that_it_compacted() {
     run(async {
         let (mut cluster, client) = start("1").await;

@@ -1,4 +1,4 @@
-//! Other replicas decide whether an unlisted gap in a compacted topic is a loss.
+//! Other replicas decide whether a gap that no manifest lists is a loss.
 
 use ::records::batch::{BatchBuilder, NewRecord};
 use model::{LeaderEpoch, Timestamp};
@@ -113,4 +113,94 @@ fn no_consumer_passes_a_gap_after_a_replica_has_returned() {
         wait_for_isr(&client, "t", "2 [2, 3]").await;
         assert_ne!(fetch(&client, id, 1, 0).await, "@2 c hw=3");
     });
+}
+
+/// Returns a stopped cluster whose topic `t` has ten records on nodes 2 and 3, of which the first segment has seven.
+async fn stop_with_records() -> (Cluster, WireUuid) {
+    let mut cluster = Cluster::start_with(1, 3).await;
+    let client = cluster.client(2).await;
+    let segment_bytes = (7 * batch(&["0"], None).len()).to_string();
+    create_on(&client, "t", &[2, 3], &[("internal.segment.bytes", &segment_bytes), ("retention.ms", "-1")])
+        .await;
+    wait_for_isr(&client, "t", "2 [2, 3]").await;
+    for offset in 0..10 {
+        assert_eq!(produce(&client, "t", -1, batch(&[&offset.to_string()], None)).await, Ok(offset));
+    }
+    let (_, id) = leader(&client, "t").await;
+    cluster.stop(3).await;
+    cluster.stop(2).await;
+    (cluster, id)
+}
+
+/// Changes the first segment of `node`, and removes its manifest, as in a log of Kafka.
+fn edit_unlisted(cluster: &Cluster, node: i32, edit: impl FnOnce(&mut Vec<u8>)) {
+    let (disk, path) = (cluster.disk(node), Path::new(LOG).join("00000000000000000000.log"));
+    let mut bytes = read_file(disk, &path, 1 << 20).expect("it exists");
+    edit(&mut bytes);
+    disk::write_atomically(disk, &path, &bytes).expect("no fault");
+    disk.remove_file(&Path::new(LOG).join(MANIFEST_FILE)).expect("it exists");
+}
+
+/// Asserts that nodes 2 and 3 have the same intact log.
+async fn assert_converged(cluster: &Cluster, id: WireUuid) {
+    let key = (from_wire_uuid(id), PartitionIndex::new(0));
+    for from in 0..10 {
+        let read = |node| {
+            cluster.node(node).read_log(key, Offset::new(from), Offset::new(10), 1).expect("no damage")
+        };
+        assert_eq!(read(2), read(3), "offset {from}");
+    }
+    assert!(faults(cluster, 2).await.is_empty() && faults(cluster, 3).await.is_empty());
+}
+
+#[test]
+fn a_gap_within_a_segment_is_repaired_unless_every_replica_has_it() {
+    for (first, nodes) in [(0, &[2][..]), (3, &[2]), (3, &[2, 3])] {
+        run(async {
+            let (mut cluster, id) = stop_with_records().await;
+            let size = batch(&["0"], None).len();
+            for node in nodes {
+                edit_unlisted(&cluster, *node, |bytes| drop(bytes.drain(first * size..(first + 2) * size)));
+            }
+            cluster.boot(2).await;
+            cluster.ready(2).await;
+            let client = cluster.client(2).await;
+            wait_for_isr(&client, "t", "2 [2]").await;
+            assert!(!fetch(&client, id, 0, 0).await.contains('5'), "a fetch ends at the gap");
+            for _ in 0..3 {
+                assert!(fetch(&client, id, first as i64, 0).await.starts_with("KAFKA_STORAGE_ERROR"));
+                sleep(Duration::from_secs(200)).await;
+            }
+            cluster.boot(3).await;
+            sleep(Duration::from_secs(60)).await;
+            assert_eq!(cluster.node(2).log_work().integrity.detections, u64::from(nodes.len() == 1));
+            assert!(verify(&cluster).await.skipped.is_empty());
+            assert_converged(&cluster, id).await;
+        });
+    }
+}
+
+#[test]
+fn the_unlisted_segment_of_another_log_is_replaced_as_a_whole() {
+    // It ends before or after the log's own segment, with the same or other batch boundaries.
+    for (records, batches) in [(1, 4), (1, 9), (3, 4)] {
+        run(async {
+            let (mut cluster, id) = stop_with_records().await;
+            edit_unlisted(&cluster, 2, |bytes| {
+                bytes.clear();
+                for number in 0..batches {
+                    let mut builder = BatchBuilder::new(Offset::new(number * records), LeaderEpoch::new(0));
+                    let record = NewRecord { value: Some(b"foreign"), ..NewRecord::default() };
+                    (0..records).for_each(|_| builder.push(&record));
+                    builder.finish(bytes).expect("no codec");
+                }
+            });
+            cluster.boot(2).await;
+            cluster.boot(3).await;
+            sleep(Duration::from_secs(60)).await;
+            verify(&cluster).await;
+            sleep(Duration::from_secs(60)).await;
+            assert_converged(&cluster, id).await;
+        });
+    }
 }

@@ -1,6 +1,7 @@
 //! Tests of gaps that no manifest explains, and of files that contradict the manifest.
 
 use super::*;
+use crate::integrity::{Gap, Verifier};
 
 /// Returns a log without its manifest and the segment at `base`.
 fn without_segment(disk: &MemDisk, base: i64) -> Log {
@@ -12,13 +13,36 @@ fn without_segment(disk: &MemDisk, base: i64) -> Log {
     log
 }
 
-fn decide_first_gap(log: &mut Log, decide: fn(&mut crate::integrity::Verifier)) {
+fn decide_first_gap(log: &mut Log, decide: fn(&mut Verifier, &Gap)) {
+    decide_gap(log, range(10, 20), decide);
+}
+
+/// Verifies the first segment, which must have only the gap `offsets`.
+fn decide_gap(log: &mut Log, offsets: Range<Offset>, decide: fn(&mut Verifier, &Gap)) {
     let options = VerifyOptions { forbids_gaps: true, bypasses_cache: false };
     let mut verifier = log.begin_verify(Offset::ZERO, options).expect("a segment");
     verifier.step(usize::MAX).expect("no fault");
-    assert_eq!(verifier.gap().map(|it| (it.offsets, it.follows_compaction)), Some((range(10, 20), false)));
-    decide(&mut verifier);
+    let gap = Gap { offsets, follows_compaction: false };
+    assert_eq!(verifier.gaps(), std::slice::from_ref(&gap));
+    decide(&mut verifier, &gap);
     log.finish_verify(verifier).expect("no fault");
+}
+
+/// Returns a log without its manifest and the batch at `offset`, which is in the first segment.
+fn without_batch(disk: &MemDisk, segment_bytes: u32, offset: i64) -> Log {
+    let mut log = filled(disk, segment_bytes);
+    let batch = log.find_batch(0, Offset::new(offset)).expect("intact").0.expect("a batch");
+    let mut bytes = disk::read_file(disk, &path(0), 1 << 20).expect("exists");
+    bytes.drain(batch.position as usize..batch.end() as usize);
+    disk::write_atomically(disk, &path(0), &bytes).expect("no fault");
+    if segment_bytes == SEGMENT_BYTES {
+        disk.remove_file(&log.dir.join(MANIFEST_FILE)).expect("exists");
+    }
+    let mut log =
+        restart(&log, RecoveryParams { synced_prefix: None, clean_shutdown: true, ..checkpoint(&log) });
+    log.hold_gaps();
+    log.hold_inner_gaps();
+    log
 }
 
 fn read_at(log: &mut Log, offset: i64) -> Result<Option<crate::FileSlice>, LogError> {
@@ -30,17 +54,58 @@ fn a_gap_is_not_crossed_until_it_is_explained_once() {
     let mut log = without_segment(&MemDisk::new(), 10);
     assert!(matches!(read_at(&mut log, 10), Err(LogError::UnexplainedGap { .. })));
     assert!([8, 20, 30].into_iter().all(|it| read_at(&mut log, it).is_ok()));
-    decide_first_gap(&mut log, |it| it.defer_gap());
+    decide_first_gap(&mut log, Verifier::defer_gap);
     log.pass_compacted_gaps(Offset::ZERO);
     assert!(read_at(&mut log, 10).is_err());
     log.pass_compacted_gaps(Offset::new(20));
     assert!(read_at(&mut log, 10).is_ok());
     assert!(log.read_checked(Offset::new(10), 1, Offset::new(40), true).is_err());
     assert!(matches!(log.segment_data(range(0, 20)), Err(LogError::UnexplainedGap { .. })));
-    decide_first_gap(&mut log, |it| it.allow_gap());
+    decide_first_gap(&mut log, Verifier::allow_gap);
     let mut log = restart(&log, checkpoint(&log));
     log.hold_gaps();
     assert!(read_at(&mut log, 10).is_ok());
+}
+
+#[test]
+fn a_gap_before_a_batch_is_not_crossed_and_is_repaired() {
+    for (segment_bytes, offset) in [(SEGMENT_BYTES, 0), (SEGMENT_BYTES, 4), (1 << 20, 0), (1 << 20, 4)] {
+        let (mut log, gap) = (without_batch(&MemDisk::new(), segment_bytes, offset), offset..offset + 2);
+        let mut prefetcher = log.prefetcher();
+        [0, gap.end].into_iter().for_each(|it| prefetcher.prefetch(Offset::new(it), 1_000, false));
+        log.take_indexes(prefetcher);
+        if offset > 0 {
+            assert_eq!(read_at(&mut log, 0).expect("no gap").expect("a batch").end_offset.get(), offset);
+        }
+        assert!(
+            matches!(read_at(&mut log, offset), Err(LogError::Corrupt { .. })),
+            "it asks for a verification"
+        );
+        assert!(log.find_timestamp(Timestamp::new(offset)).is_err());
+        assert!(
+            log.read_for_repair(range(offset, 40), 1_000).is_ok(),
+            "another replica may have the same gap"
+        );
+        decide_gap(&mut log, range(gap.start, gap.end), Verifier::defer_gap);
+        assert!(matches!(read_at(&mut log, offset), Err(LogError::UnexplainedGap { .. })));
+        assert!(matches!(log.find_timestamp(Timestamp::new(9)), Err(LogError::UnexplainedGap { .. })));
+        decide_gap(&mut log, range(gap.start, gap.end), |_, _| {});
+        let mut log = restart(&log, checkpoint(&log));
+        assert_eq!(verify(&mut log), [(gap.start, gap.end)]);
+        assert!(matches!(read_at(&mut log, offset), Err(LogError::Damaged { .. })));
+        repair(&mut log, &mut [peer()], RepairScope::Ranges).expect("repaired");
+        assert_contains(&mut log, 0, 40);
+    }
+}
+
+#[test]
+fn an_explained_gap_before_a_batch_is_crossed() {
+    let mut log = without_batch(&MemDisk::new(), SEGMENT_BYTES, 4);
+    decide_gap(&mut log, range(4, 6), Verifier::allow_gap);
+    let mut log = restart(&log, checkpoint(&log));
+    log.hold_inner_gaps();
+    assert_eq!(read_at(&mut log, 0).expect("no gap").expect("a batch").end_offset.get(), 10);
+    assert!(read_at(&mut log, 4).is_ok());
 }
 
 #[test]
@@ -77,10 +142,10 @@ fn the_repair_of_other_damage_waits_for_the_gap_of_its_segment() {
     let disk = MemDisk::new();
     let mut log = without_segment(&disk, 10);
     inject(&disk, &mut log, 2, PAYLOAD);
-    decide_first_gap(&mut log, |it| it.defer_gap());
+    decide_first_gap(&mut log, Verifier::defer_gap);
     assert_eq!(damage(&log), [(2, 4)]);
     assert!(repair(&mut log, &mut [peer()], RepairScope::Ranges).is_err());
-    decide_first_gap(&mut log, |_| {});
+    decide_first_gap(&mut log, |_, _| {});
     repair(&mut log, &mut [peer()], RepairScope::Ranges).expect("repaired");
     assert_contains(&mut log, 0, 40);
 }
