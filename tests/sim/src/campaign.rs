@@ -289,6 +289,7 @@ fn required_damage(mutant: Mutant) -> Option<Vec<DamageFault>> {
         Mutant::RepairDigestUnchecked => vec![DamageFault::SourceAltered],
         Mutant::UploadUnverified => vec![DamageFault::CachedEpochBit],
         Mutant::StraySegmentKept => vec![DamageFault::StraySegment],
+        Mutant::InnerGapAccepted => vec![DamageFault::UnlistedGap],
         Mutant::ScrubReadsCache => vec![DamageFault::EpochBit],
         _ => return None,
     })
@@ -318,6 +319,7 @@ fn required_faults(mutant: Mutant) -> Option<Vec<FaultKind>> {
         | Mutant::RepairDigestUnchecked
         | Mutant::UploadUnverified
         | Mutant::StraySegmentKept
+        | Mutant::InnerGapAccepted
         | Mutant::ScrubReadsCache => Some(Vec::new()),
         // Voters know each other's directories only in a dynamic quorum.
         Mutant::ReplacedDiskVotes => Some(vec![FaultKind::DiskLost, FaultKind::VoterLeaves]),

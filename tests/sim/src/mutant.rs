@@ -269,4 +269,6 @@ mutants! {
     ScrubReadsCache,
     /// A file that starts within another segment becomes part of the log.
     StraySegmentKept,
+    /// A gap within an unlisted segment passes for compaction without a comparison.
+    InnerGapAccepted,
 }

@@ -45,6 +45,7 @@ fn bugs_of_verification_and_repair_are_caught() {
         Mutant::UploadUnverified,
         Mutant::ScrubReadsCache,
         Mutant::StraySegmentKept,
+        Mutant::InnerGapAccepted,
     ];
     let mut missed = Vec::new();
     for result in test_mutants(&mutants, &campaign(0, 30, false), |_| ()) {

@@ -29,6 +29,8 @@ kinds! {
     SegmentTruncated = "segment-truncated",
     /// A stopped node gets a file whose name is an offset within one of its segments.
     StraySegment = "stray-segment",
+    /// A stopped node loses a batch within a segment, with the indexes and the manifest, as if Kafka had copied a loss.
+    UnlistedGap = "unlisted-gap",
     /// The manifest of a log is removed.
     ManifestMissing = "manifest-missing",
     /// The directory of a log is removed.
@@ -50,6 +52,11 @@ impl DamageFault {
     /// Whether it changes the last batch of a killed node.
     pub fn is_in_tail(self) -> bool {
         matches!(self, Self::TailOffsetBit | Self::TailEpochBit)
+    }
+
+    /// Whether it writes files, which is done only while their node is down and has free space.
+    pub fn needs_stopped_node(self) -> bool {
+        matches!(self, Self::StraySegment | Self::UnlistedGap)
     }
 
     /// Whether it changes bytes of a segment, and leaves all names and sizes as they are.

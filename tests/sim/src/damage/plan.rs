@@ -35,6 +35,8 @@ pub struct DamagePlan {
     pub path: PathBuf,
     /// Its changes.
     pub edits: Vec<FileEdit>,
+    /// The other files that are removed, if they exist.
+    pub removed: Vec<PathBuf>,
     /// The only offsets that need another copy. `None` if the replica may lose its tail, or cannot locate the damage.
     pub offsets: Option<Range<Offset>>,
     /// The resulting batch, if it passes its CRC.
@@ -51,6 +53,7 @@ impl TargetLog {
         let segment_end = next.unwrap_or(Offset::new(i64::MAX));
         let mut path = self.segment_path(batch.segment);
         let (mut offsets, mut altered) = (Some(batch.offsets.clone()), None);
+        let mut removed = Vec::new();
         let (base, epoch, crc) = batch.identity;
         // A low bit leaves a plausible value.
         let bit = if rng.bool() { rng.u64(..3) } else { rng.u64(..32) };
@@ -98,6 +101,12 @@ impl TargetLog {
                 offsets = None;
                 FileEdit::Copy(self.segment_path(Some(batch.offsets.end.plus(-1)).filter(|_| index > 0)?))
             }
+            DamageFault::UnlistedGap => {
+                offsets = None;
+                removed.extend(["index", "timeindex"].map(|it| path.with_extension(it)));
+                removed.push(self.dir.join(MANIFEST_FILE));
+                batches.get(index + 1).map(|_| FileEdit::Cut(span))?
+            }
             DamageFault::ManifestMissing => {
                 (offsets, path) = (None, self.dir.join(MANIFEST_FILE));
                 FileEdit::Remove
@@ -111,7 +120,8 @@ impl TargetLog {
         if fault == DamageFault::TwoBits {
             edits.push(flip_payload(batches.get(index + 1)?, rng));
         }
-        Some(DamagePlan { path, edits, offsets: offsets.filter(|_| segment_end <= self.synced_end), altered })
+        let offsets = offsets.filter(|_| segment_end <= self.synced_end);
+        Some(DamagePlan { path, edits, removed, offsets, altered })
     }
 
     fn segment_path(&self, base: Offset) -> PathBuf {
@@ -130,6 +140,7 @@ impl TargetLog {
             DamageFault::OffsetBit
             | DamageFault::EpochBit
             | DamageFault::TwoBits
+            | DamageFault::UnlistedGap
             | DamageFault::ReadError => it.offsets.end <= self.synced_end,
             DamageFault::CachedEpochBit => self.segments.last() == Some(&it.segment),
             _ => true,

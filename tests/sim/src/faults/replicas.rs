@@ -13,6 +13,7 @@ use disk::Disk;
 use model::{METADATA_TOPIC, NodeId, Offset};
 use server::PartitionInspection;
 use tokio::time::{Instant, sleep};
+use world::disk::FileEdit;
 
 use super::{Nemesis, STOP_TIMEOUT};
 use crate::cluster::{MachineState, SimCluster};
@@ -51,9 +52,8 @@ impl Nemesis {
         }
         let before = ReplicaStates::of(&cluster)?;
         let alters_cache = matches!(fault, DamageFault::CachedEpochBit | DamageFault::SourceAltered);
-        let is_stopped = fault.is_in_tail()
-            || fault == DamageFault::StraySegment
-            || (!alters_cache && self.rng.u8(..5) < 2);
+        let is_stopped =
+            fault.is_in_tail() || fault.needs_stopped_node() || (!alters_cache && self.rng.u8(..5) < 2);
         if fault.is_in_tail() || (is_stopped && self.rng.bool()) {
             cluster.kill(node);
         } else if is_stopped {
@@ -154,7 +154,11 @@ impl Nemesis {
         if fault == DamageFault::CachedEpochBit && state.isr.len() < state.replicas.len() {
             return None;
         }
-        if fault == DamageFault::StraySegment && cluster.machine(replica.node).disk.is_full() {
+        let machine = cluster.machine(replica.node);
+        if fault.needs_stopped_node() && (machine.state() != MachineState::Down || machine.disk.is_full()) {
+            return None;
+        }
+        if fault == DamageFault::UnlistedGap && is_compacted(&name) {
             return None;
         }
         let plan =
@@ -193,7 +197,7 @@ impl Nemesis {
             (Event::InternalDamaged, name.starts_with("__")),
         ];
         monitor.add_coverage(&coverage(fault, &events));
-        if fault == DamageFault::ManifestMissing {
+        if matches!(fault, DamageFault::ManifestMissing | DamageFault::UnlistedGap) {
             monitor.damage.unlisted.insert((replica.node, name));
         }
         monitor.replica_damaged(replica.clone(), plan);
@@ -341,6 +345,9 @@ fn target_log(
 fn apply(cluster: &SimCluster, node: NodeId, plan: &DamagePlan) -> String {
     let disk = &cluster.machine(node).disk;
     plan.edits.iter().for_each(|edit| disk.edit(&plan.path, edit).expect("the file exists"));
+    for path in plan.removed.iter().filter(|it| disk.raw().exists(it).unwrap_or(false)) {
+        disk.edit(path, &FileEdit::Remove).expect("the file exists");
+    }
     format!("node {node} {} {:?}", plan.path.display(), plan.edits)
 }
 

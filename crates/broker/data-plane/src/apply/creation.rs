@@ -7,7 +7,7 @@ use apply_plan::placement::{
     self, DirLoad, DirProblem, FoldedNames, LocalDirs, LogOrigin, ReplicaPlacement, StartupLog,
 };
 use apply_plan::removal::RemovalKind;
-use model::TopicPartition;
+use model::{TopicPartition, is_planted};
 
 use crate::apply::new_replica::{NewReplica, open_partition};
 use crate::apply::restore::{self, RestoreSource};
@@ -77,7 +77,7 @@ impl MetadataApplier {
         if has_peers || !is_compacted {
             log.hold_gaps();
         }
-        if has_peers && is_plain {
+        if has_peers && is_plain && !is_planted!(InnerGapAccepted) {
             log.hold_inner_gaps();
         }
         if !has_peers && !log.is_start_lost() {

@@ -29,6 +29,8 @@ pub enum FileEdit {
     FailReads(Range<u64>),
     /// Truncates the file to this length.
     Truncate(u64),
+    /// Removes bytes, and moves the later ones forward.
+    Cut(Range<u64>),
     /// Copies the file to this path.
     Copy(PathBuf),
     /// Removes the file.
@@ -72,6 +74,12 @@ impl SimDisk {
             FileEdit::Truncate(len) => {
                 let file = mem.open(path, OpenMode::WriteExisting)?;
                 file.truncate(len).and_then(|()| file.sync())
+            }
+            FileEdit::Cut(span) => {
+                let rest = self.salvage(path)?.split_off(span.end as usize);
+                let file = mem.open(path, OpenMode::WriteExisting)?;
+                file.write_at(&rest, span.start)?;
+                file.truncate(span.start + rest.len() as u64).and_then(|()| file.sync())
             }
             FileEdit::Copy(target) => {
                 let copy = mem.open(&target, OpenMode::ReadWrite)?;
