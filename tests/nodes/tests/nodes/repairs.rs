@@ -194,6 +194,30 @@ fn a_single_replica_is_repaired_from_the_remote_storage() {
 }
 
 #[test]
+fn an_unlisted_gap_is_repaired_from_the_remote_storage_if_no_other_replica_covers_it() {
+    run(async {
+        let mut site = Site::start(&[2, 3], &[("remote.storage.enable", "true")]).await;
+        let (original, client) = (site.batches(2), site.cluster.client(1).await);
+        site.cluster.stop(2).await;
+        for bytes in ["1", "-2"] {
+            configure(&client, 2, "t", "local.retention.bytes", bytes).await;
+            settle().await;
+        }
+        let (disk, (path, end)) = (site.cluster.disk(2), site.locate(2, 5));
+        assert!(!site.cluster.disk(3).exists(&path).expect("no fault"));
+        let mut bytes = read_file(disk, &path, 1 << 20).expect("it exists");
+        bytes.drain(site.locate(2, 4).1 as usize..end as usize);
+        disk::write_atomically(disk, &path, &bytes).expect("no fault");
+        disk.remove_file(&path.with_file_name(log::integrity::MANIFEST_FILE)).expect("it exists");
+        site.cluster.boot(2).await;
+        settle().await;
+        site.verify(2, 0..60).await;
+        settle().await;
+        assert_eq!(site.batches(2), original);
+    });
+}
+
+#[test]
 fn an_accepted_loss_keeps_every_record_that_a_replica_has() {
     run(async {
         let mut site = Site::start(&[2, 3], &[]).await;

@@ -2,7 +2,8 @@
 //!
 //! Compaction and retention can leave the same files as a lost segment. So a gap is damage only if another replica has a
 //! record in it. Where either log may be compacted, that record must be [live](super::live_keys). Without another
-//! replica, a gap between segments is damage unless the log may be compacted.
+//! replica, a gap between segments is damage unless the log may be compacted. So is any gap of a tiered log that no other
+//! replica covers, because the remote storage has what they have deleted.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -77,6 +78,10 @@ pub(super) async fn is_damage(plane: &PlaneState, partition: &Arc<Partition>, ga
     }
     let findings: Vec<_> =
         join_all(queries).await.into_iter().map(|it| it.unwrap_or(PeerFinding::Unavailable)).collect();
+    let is_tiered = plane.options.published.get().image.is_tiered(partition.name.topic.as_str());
+    if is_tiered && findings.iter().all(|it| *it == PeerFinding::Abstains) {
+        return Some(!is_compacted);
+    }
     let decided = decide(&findings, is_compacted, Duration::ZERO)
         .or_else(|| decide(&findings, is_compacted, plane.integrity.queue_gap(partition.key, false)));
     let is_unconfirmed =
