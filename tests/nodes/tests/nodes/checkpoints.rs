@@ -135,7 +135,7 @@ fn corrupt_log_start_checkpoint_after_a_kill_hides_no_records() {
         cluster.ready(1).await;
         let client = cluster.client(1).await;
         wait_for_isr(&client, "t", "1 [1]").await;
-        assert_eq!(offset_at(&client, "t", -2).await, 0);
+        assert_eq!(offset_at(&client, "t", -2).await, 1, "the manifest has the log start offset");
     });
 }
 

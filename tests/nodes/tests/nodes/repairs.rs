@@ -11,7 +11,7 @@ use private_rpc::operations::{AcceptLoss, ReadForRepair, RepairRange};
 use records::batch::Batches;
 use wire::messages::{WireUuid, from_wire_uuid};
 
-use crate::support::content::{KeyValue, RecordWriter, latest_values, read_committed};
+use crate::support::content::{KeyValue, RecordWriter, latest_values, read_committed, read_committed_within};
 use crate::support::records::{
     configure, create_on, delete_records, fetch, leader, leader_and_isr, reassign, wait_for_isr,
 };
@@ -197,23 +197,33 @@ fn a_single_replica_is_repaired_from_the_remote_storage() {
 fn an_unlisted_gap_is_repaired_from_the_remote_storage_if_no_other_replica_covers_it() {
     run(async {
         let mut site = Site::start(&[2, 3], &[("remote.storage.enable", "true")]).await;
-        let (original, client) = (site.batches(2), site.cluster.client(1).await);
+        let (path, end) = site.locate(2, 5);
+        let manifest = path.with_file_name(log::integrity::MANIFEST_FILE);
+        site.cluster.stop(3).await;
         site.cluster.stop(2).await;
-        for bytes in ["1", "-2"] {
-            configure(&client, 2, "t", "local.retention.bytes", bytes).await;
-            settle().await;
+        // Kafka's followers apply local retention by themselves.
+        let follower = site.cluster.disk(3);
+        for (file, _) in follower.files().iter().filter(|(it, _)| it.with_extension("log") == path) {
+            follower.remove_file(file).expect("it exists");
         }
-        let (disk, (path, end)) = (site.cluster.disk(2), site.locate(2, 5));
-        assert!(!site.cluster.disk(3).exists(&path).expect("no fault"));
+        follower.remove_file(&manifest).expect("it exists");
+        let starts = PathBuf::from("/data/log-start-offset-checkpoint");
+        disk::write_atomically(follower, &starts, b"0\n1\nt 0 14\n").expect("no fault");
+        let disk = site.cluster.disk(2);
         let mut bytes = read_file(disk, &path, 1 << 20).expect("it exists");
         bytes.drain(site.locate(2, 4).1 as usize..end as usize);
         disk::write_atomically(disk, &path, &bytes).expect("no fault");
-        disk.remove_file(&path.with_file_name(log::integrity::MANIFEST_FILE)).expect("it exists");
+        disk.remove_file(&manifest).expect("it exists");
         site.cluster.boot(2).await;
+        settle().await;
+        site.cluster.boot(3).await;
         settle().await;
         site.verify(2, 0..60).await;
         settle().await;
-        assert_eq!(site.batches(2), original);
+        assert!(!site.cluster.disk(3).exists(&path).expect("no fault"));
+        assert_eq!(site.cluster.node(2).log_work().integrity.detections, 1);
+        assert!(site.damaged(2).await.is_empty());
+        site.check_records(3).await;
     });
 }
 
@@ -354,7 +364,7 @@ impl Site {
     }
 
     async fn check_records(&self, node: i32) {
-        let consumed = read_committed(&self.cluster.client(node).await, self.id, 0).await;
+        let consumed = read_committed_within(&self.cluster.client(node).await, self.id, 0, 500).await;
         assert_eq!((consumed.error, &consumed.records), (None, &self.committed), "node {node}");
     }
 }

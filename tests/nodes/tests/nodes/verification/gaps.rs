@@ -169,7 +169,7 @@ fn a_gap_within_a_segment_is_repaired_unless_every_replica_has_it() {
             assert!(!fetch(&client, id, 0, 0).await.contains('5'), "a fetch ends at the gap");
             for _ in 0..3 {
                 assert!(fetch(&client, id, first as i64, 0).await.starts_with("KAFKA_STORAGE_ERROR"));
-                sleep(Duration::from_secs(200)).await;
+                sleep(Duration::from_secs(160)).await;
             }
             cluster.boot(3).await;
             sleep(Duration::from_secs(60)).await;
