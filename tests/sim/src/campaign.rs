@@ -265,6 +265,7 @@ fn required_odd_fault(mutant: Mutant) -> Option<OddFault> {
         Mutant::OwnSettingsDelete => OddFault::FileKeepsLess,
         Mutant::LaxestSettingWins => OddFault::FileKeepsAll,
         Mutant::OwnClockExpires => OddFault::ClockAhead,
+        Mutant::PauseCountsAsAge => OddFault::ClockSourceJumps,
         Mutant::SlowestClockWins => OddFault::ClockBehind,
         Mutant::HungBrokerLeads | Mutant::HungControllerLeads => OddFault::DiskStuck,
         Mutant::SlowDiskLeads => OddFault::WritesSlow,

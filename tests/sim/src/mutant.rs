@@ -203,6 +203,8 @@ mutants! {
     LaxestSettingWins,
     /// A node expires data by its own clock.
     OwnClockExpires,
+    /// A node that was paused, or whose monotonic clock has jumped, expires data without comparing its clock again.
+    PauseCountsAsAge,
     /// The cluster's time is that of its slowest clock.
     SlowestClockWins,
     /// A broker whose disk hangs, or that stops applying metadata, stays a leader.

@@ -52,6 +52,7 @@ fn bugs_of_the_safeguards_are_caught() {
         Mutant::OwnSettingsDelete,
         Mutant::LaxestSettingWins,
         Mutant::OwnClockExpires,
+        Mutant::PauseCountsAsAge,
         Mutant::SlowestClockWins,
         Mutant::HungBrokerLeads,
         Mutant::HungControllerLeads,

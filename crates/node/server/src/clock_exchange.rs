@@ -64,6 +64,15 @@ pub(crate) async fn run(context: Arc<NodeContext>, options: ConnectOptions) {
         () = exchanging => {}
         () = save(&context, unsaved) => {}
         () = limit_fenced_wait(&context) => {}
+        () = note_running(&context.node_clock) => {}
+    }
+}
+
+/// Never returns. It is separate from the exchanges, because those can wait for longer than a pause.
+async fn note_running(clock: &NodeClock) {
+    loop {
+        sleep(INTERVAL).await;
+        clock.note_running();
     }
 }
 

@@ -8,6 +8,7 @@
 //! shows at the next reading. `reference`, `samples`, `steps` and `tracker` are pure. See docs/concepts/cluster-time.md.
 //!
 //! Invariant: a delayed message or a paused thread makes a time appear earlier, never later.
+//! Invariant: a pause of the node counts as downtime, because a jump of its monotonic clock looks the same.
 
 pub(crate) mod file;
 mod reference;
@@ -16,7 +17,7 @@ mod steps;
 mod tracker;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -27,13 +28,15 @@ use private_rpc::operations::{ClusterTime, ExchangeClocks};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::reference::TOLERANCE_MS;
-use self::reference::{Reading, Reference, offset_of, time_at};
+use self::reference::{Reading, Reference, Trust, offset_of, time_at};
 use self::samples::{ClockSamples, Median, Sample};
 pub(crate) use self::tracker::SavedTime;
 use self::tracker::TimeTracker;
 
 /// The longest delay of a usable request or response. Both together stay within the tolerance.
 pub(crate) const DELAY_MAX: Duration = Duration::from_secs(2);
+/// The longest time between two updates that is not a pause.
+const UPDATE_GAP_MAX: Duration = Duration::from_secs(10);
 
 /// A clock whose [`Clock::agreed`] takes the other nodes' clocks into account. That method takes no lock.
 pub struct NodeClock {
@@ -41,6 +44,8 @@ pub struct NodeClock {
     machine: Arc<dyn Clock>,
     /// The tracker's packed [`Reference`].
     reference: [AtomicI64; 2],
+    /// The monotonic time of the last update. It is stored after `reference`, and loaded before it.
+    updated_at: AtomicU64,
     state: Mutex<State>,
     may_stamp: CancellationToken,
 }
@@ -53,10 +58,12 @@ struct State {
 impl NodeClock {
     /// Creates a clock that expires nothing until it has been compared with other clocks, or there are none.
     pub(crate) fn new(node: NodeId, machine: Arc<dyn Clock>, saved: Option<SavedTime>) -> Self {
-        let tracker = TimeTracker::new(read(machine.as_ref()), saved);
+        let reading = read(machine.as_ref());
+        let tracker = TimeTracker::new(reading, saved);
         let reference = tracker.reference().pack().map(AtomicI64::new);
+        let updated_at = AtomicU64::new(reading.now.get());
         let state = Mutex::new(State { tracker, samples: ClockSamples::default() });
-        Self { node, machine, reference, state, may_stamp: CancellationToken::new() }
+        Self { node, machine, reference, updated_at, state, may_stamp: CancellationToken::new() }
     }
 
     /// Returns a token that is canceled once the node has seen enough other clocks, or has stopped waiting for them.
@@ -77,15 +84,13 @@ impl NodeClock {
 
     /// Builds a request for a receiver whose monotonic clock is thought to be `receiver_lead_ms` ahead of this node's.
     pub(crate) fn request(&self, receiver_lead_ms: i64) -> ExchangeClocks {
-        let reading = read(self.machine.as_ref());
-        let state = self.state();
-        ExchangeClocks {
+        self.update(|state, reading| ExchangeClocks {
             node_id: self.node.get(),
             time: reading.wall.get(),
             kept_time: state.tracker.kept_offset().map_or(-1, |it| time_at(it, reading.now).get()),
             sent_at: time_at(receiver_lead_ms, reading.now).get(),
             uptime_ms: state.tracker.uptime_ms(reading.now),
-        }
+        })
     }
 
     /// Records another node's clock, and returns the cluster's time. Without `peers`, the other registered nodes, there is none.
@@ -149,12 +154,28 @@ impl NodeClock {
         })
     }
 
+    /// Notes that the node runs. A node that does not call it for [`UPDATE_GAP_MAX`] must compare its clock again.
+    pub(crate) fn note_running(&self) {
+        self.update(|_, _| ());
+    }
+
+    /// Returns the start of the pause that lasts until `now`, if there is one.
+    fn paused_since(&self, now: Millis) -> Option<Millis> {
+        let updated_at = Millis::new(self.updated_at.load(Ordering::Acquire));
+        (now.since(updated_at) > UPDATE_GAP_MAX && !is_planted!(PauseCountsAsAge)).then_some(updated_at)
+    }
+
     fn update<T>(&self, change: impl FnOnce(&mut State, Reading) -> T) -> T {
         let mut state = self.state();
-        let result = change(&mut state, read(self.machine.as_ref()));
+        let reading = read(self.machine.as_ref());
+        if let Some(paused_at) = self.paused_since(reading.now) {
+            state.tracker.resume(paused_at, reading);
+        }
+        let result = change(&mut state, reading);
         for (word, value) in self.reference.iter().zip(state.tracker.reference().pack()) {
             word.store(value, Ordering::Relaxed);
         }
+        self.updated_at.store(reading.now.get(), Ordering::Release);
         if state.tracker.may_stamp() {
             self.may_stamp.cancel();
         }
@@ -179,8 +200,13 @@ impl Clock for NodeClock {
         if is_planted!(OwnClockExpires) {
             return AgreedTime::exact(wall);
         }
+        let was_paused = self.paused_since(now).is_some();
         let words = self.reference.each_ref().map(|word| word.load(Ordering::Relaxed));
-        Reference::unpack(words).agreed(Reading { wall, now })
+        let mut reference = Reference::unpack(words);
+        if was_paused {
+            reference.trust = Trust::Waiting;
+        }
+        reference.agreed(Reading { wall, now })
     }
 
     fn agreed_for(&self, retention: Duration) -> AgreedTime {
@@ -224,13 +250,37 @@ mod tests {
         NodeClock::new(NodeId::new(node), Arc::new(machine), None)
     }
 
+    /// Lets time pass, in which `clocks` run.
+    async fn run_for(clocks: &[&NodeClock], duration: Duration) {
+        for _ in 0..duration.as_secs() / UPDATE_GAP_MAX.as_secs() {
+            tokio::time::advance(UPDATE_GAP_MAX).await;
+            clocks.iter().for_each(|it| it.note_running());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_counts_as_downtime() {
+        for (pause_s, doubted_s) in [(11, 0), (200_000, 200_000)] {
+            let clock = clock(1);
+            clock.stop_waiting();
+            tokio::time::advance(Duration::from_secs(pause_s)).await;
+            assert!(!clock.agreed().is_known());
+            clock.note_running();
+            assert!(!clock.agreed().is_known());
+            clock.stop_waiting();
+            let AgreedTime { confirmed, presumed, stamp } = clock.agreed();
+            assert_eq!((presumed, stamp), (clock.wall(), clock.wall()));
+            assert_eq!(presumed.get() - confirmed.get(), doubted_s * 1_000);
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn delayed_requests_do_not_move_the_time_back() {
         let (controller, brokers) = (clock(1), [clock(2), clock(3)]);
         let peers = BTreeSet::from([2, 3].map(NodeId::new));
         let delayed = brokers.each_ref().map(|it| it.request(0));
         assert!(brokers[0].handle_response(&controller.handle_request(&delayed[0], Some(&peers))));
-        tokio::time::advance(Duration::from_secs(60)).await;
+        run_for(&[&controller, &brokers[0]], Duration::from_secs(60)).await;
         for request in &delayed {
             assert!(controller.handle_request(request, Some(&peers)).times.is_empty());
         }
@@ -250,7 +300,7 @@ mod tests {
             let mut clocks = [clock(1), clock(2)];
             exchange(&clocks);
             let saved = clocks.each_ref().map(NodeClock::tick);
-            tokio::time::advance(downtime).await;
+            run_for(&clocks.each_ref(), downtime).await;
             let expected = if stopped == (0..2) { downtime } else { Duration::ZERO };
             for (clock, saved) in clocks[stopped.clone()].iter_mut().zip(&saved[stopped]) {
                 *clock = NodeClock::new(clock.node, clock.machine.clone(), saved.clone());

@@ -93,7 +93,7 @@ impl<'a> OddNodeRun<'a> {
             if matches!(kind, OddFault::VolumeRolledBack | OddFault::FileStopsCleaner) {
                 return Ok(());
             }
-            was_ahead |= kind == OddFault::ClockAhead;
+            was_ahead |= matches!(kind, OddFault::ClockAhead | OddFault::ClockSourceJumps);
             if Instant::now() >= end {
                 break;
             }

@@ -60,6 +60,11 @@ impl SimClock {
         state.wall_ms = state.wall_ms.saturating_add(by_ms);
     }
 
+    /// Moves the monotonic clock forward, and the wall clock with it, as a faulty clock source does.
+    pub fn advance_both(&self, by: Duration) {
+        self.lock().monotonic_us += u64::try_from(by.as_micros()).expect("it is in range");
+    }
+
     /// Makes both clocks run fast by `ppm` parts per million, or slow if it is negative, by at most 50 %.
     /// Neither clock jumps.
     pub fn drift(&self, ppm: i64) {

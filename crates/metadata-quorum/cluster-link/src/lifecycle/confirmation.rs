@@ -1,7 +1,7 @@
 //! Decides from the controller's heartbeat responses whether the published metadata is current.
 //!
 //! A response names the end of the committed metadata, and confirms the broker's metadata once that reaches it. A response
-//! can overtake the metadata, so only a broker that lacks the end in the previous response too is stale.
+//! can overtake the metadata, so a broker is not stale while it has the end in a recent previous response.
 //! Without a controller it cannot catch up, so its metadata becomes unconfirmed like that of any other broker.
 
 use std::time::Duration;
@@ -46,7 +46,7 @@ impl Confirmations {
         let Some(last) = &self.last else { return MetadataStatus::Unconfirmed };
         match self.reached(published) {
             Some(reached) if self.is_recent(reached, now) => MetadataStatus::Current,
-            None if self.is_recent(&last[0], now) => MetadataStatus::Stale,
+            _ if self.is_recent(&last[0], now) => MetadataStatus::Stale,
             _ => MetadataStatus::Unconfirmed,
         }
     }
@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn a_response_confirms_only_metadata_that_reaches_it() {
         assert_eq!(status(&[(78, 50), (80, 50)]), Unconfirmed);
-        assert_eq!(status(&[(10, 50), (100, 51)]), Unconfirmed);
+        assert_eq!(status(&[(10, 50), (100, 51)]), Stale);
         assert_eq!(status(&[(98, 51), (100, 51)]), Stale);
     }
 }

@@ -19,7 +19,7 @@ pub(super) struct Reading {
 /// The origin of a reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trust {
-    /// The node has just started, and waits for the cluster's time.
+    /// The node has just started or was paused, and waits for the cluster's time.
     Waiting = 0,
     /// Too few other clocks agree, so the reference is the node's own clock without its recent jumps.
     Standalone = 1,

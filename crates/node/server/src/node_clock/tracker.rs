@@ -5,6 +5,7 @@
 //!   Waiting, Standalone -- a lasting tie, unless it confirms the node --> Disputed
 //!   Waiting -------------- any other lasting lack of a majority --------> Standalone
 //!   Cluster, Disputed ---- a day without confirmation ------------------> Standalone
+//!   any state ------------ a pause, which counts as a restart ----------> Waiting
 //! ```
 //!
 //! Invariant: without a majority, a jump of the wall clock moves the reference only after it has lasted for a day.
@@ -108,6 +109,13 @@ impl TimeTracker {
         }
         tracker.tick(reading);
         tracker
+    }
+
+    /// Continues as after a restart of a node that stopped at `paused_at`.
+    pub(super) fn resume(&mut self, paused_at: Millis, reading: Reading) {
+        let Some(saved) = self.saved(paused_at) else { return };
+        *self = Self::new(reading, Some(saved));
+        self.allow_stamps();
     }
 
     pub(super) fn reference(&self) -> Reference {

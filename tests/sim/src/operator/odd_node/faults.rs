@@ -62,6 +62,7 @@ impl OddNodeRun<'_> {
             OddFault::ClockAhead if shares_clock => Box::pin(self.advance_shared_clock(node)).await,
             OddFault::ClockAhead => Box::pin(self.shift_clock(node, 1)).await,
             OddFault::ClockBehind => Box::pin(self.shift_clock(node, -1)).await,
+            OddFault::ClockSourceJumps => Box::pin(self.advance_clock_source(node)).await,
             OddFault::FileKeepsLess => Box::pin(self.edit_file(node, KEEPS_LESS)).await,
             OddFault::FileKeepsAll => Box::pin(self.edit_file(node, KEEPS_ALL)).await,
             OddFault::FileCompacts => Box::pin(self.edit_file(node, COMPACTS)).await,
@@ -99,6 +100,13 @@ impl OddNodeRun<'_> {
             self.operator.stop(&[node]).await;
         }
         Ok(())
+    }
+
+    async fn advance_clock_source(&mut self, node: NodeId) -> Step {
+        let days = self.operator.rng.u32(8..=400);
+        self.operator.note(format!("moves both clocks of node {node} by {days} days"));
+        self.operator.cluster.machine(node).clock.advance_both(DAY * days);
+        self.continue_with(Some(node)).await
     }
 
     /// Sets the clocks of `voter` and of the last broker ahead together, and restarts the active controller twice.

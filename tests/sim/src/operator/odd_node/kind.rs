@@ -9,6 +9,8 @@ kinds! {
     ClockAhead = "clock-ahead",
     /// A wall clock is days behind.
     ClockBehind = "clock-behind",
+    /// The monotonic clock of a running node jumps days ahead, and the wall clock with it.
+    ClockSourceJumps = "clock-source-jumps",
     /// A node's file has a shorter retention, by time or by size. As with each file, the disk may be new too.
     FileKeepsLess = "file-keeps-less",
     /// A node's file has no retention limit, or lacks the line.
