@@ -13,7 +13,7 @@ use net::{Blocking, LatencyModel, WorkLatency};
 use private_rpc::diagnosis::TrashQuery;
 use record_schemas::metadata::{
     ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
-    RemoveTopicRecord, TopicDeletion, TopicOrigin, TopicRecord, TrashPurge,
+    RegisterBrokerRecord, RemoveTopicRecord, TopicDeletion, TopicOrigin, TopicRecord, TrashPurge,
 };
 
 use crate::apply::restore::{in_place, persist_restored};
@@ -383,6 +383,25 @@ fn a_file_that_turns_the_trash_off_erases_no_entry_that_cannot_be_restored_yet()
         harness.apply_from_zookeeper(&records, cluster_link::ZooKeeperView::default()).await;
         assert!(retains_entries(&harness).await);
     });
+}
+
+#[test]
+fn without_an_agreement_a_file_turns_the_trash_off_only_if_no_other_broker_has_one() {
+    for (registered_ms, expected) in [([0, -1], true), ([0, 0], false), ([-1, -1], false)] {
+        run(async {
+            let disk = disk();
+            assert!(follower_with_deleted_record(&disk).await.data.stop().await);
+            let mut harness = Harness::open_configured(&disk, "log.trash.retention.ms=0\n").await;
+            let mut records = vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)];
+            for (broker_id, trash_retention_ms) in (1..).zip(registered_ms) {
+                records.push(
+                    RegisterBrokerRecord { broker_id, trash_retention_ms, ..Default::default() }.into(),
+                );
+            }
+            harness.apply_records(records).await;
+            assert_eq!(retains_entries(&harness).await, expected, "{registered_ms:?}");
+        });
+    }
 }
 
 #[test]
