@@ -1,7 +1,9 @@
 //! Brokers whose files differ in the settings that delete records.
 
+use std::path::Path;
 use std::time::Duration;
 
+use disk::Disk;
 use model::{LeaderEpoch, Offset, Timestamp};
 use private_rpc::operations::DescribeNode;
 use records::batch::{BatchBuilder, NewRecord};
@@ -311,6 +313,25 @@ fn compaction_uses_the_trash_within_its_lag_after_the_arrival_of_records_whose_t
             assert_eq!(entries.starts_with("1 compaction-changed 0.."), has_peer, "{entries}");
         });
     }
+}
+
+#[test]
+fn compaction_with_a_lag_uses_the_trash_for_timestamps_of_the_wrong_type_without_arrivals() {
+    run(async {
+        let configs = [
+            ("cleanup.policy", "compact"),
+            ("internal.segment.bytes", "100"),
+            ("min.compaction.lag.ms", "120000"),
+        ];
+        let mut cluster = start_without_append_time(&configs, 3).await;
+        cluster.stop(1).await;
+        cluster.disk(1).remove_file(Path::new("/data/t-0/kastle-arrivals")).expect("it exists");
+        boot(&mut cluster, 1, APPEND_TIME).await;
+        sleep(Duration::from_secs(90)).await;
+        assert_eq!(read(&cluster, &[1], "t").await.len(), 2);
+        let entries = trash::describe(&cluster.client(1).await).await.join(", ");
+        assert!(entries.starts_with("1 compaction-changed 0.."), "{entries}");
+    });
 }
 
 #[test]

@@ -14,7 +14,7 @@ use std::cell::Cell;
 use std::ops::Range;
 
 use model::{Offset, Timestamp};
-use records::batch::{BatchHeader, Batches};
+use records::batch::{BatchHeader, Batches, TimestampType};
 
 use crate::cleaner::filter::{BatchFilter, DECOMPRESSED_BYTES_MAX, FilterResult, clamped_offset};
 use crate::cleaner::offset_map::OffsetMap;
@@ -76,6 +76,8 @@ struct SegmentGroup {
     first_changed: Option<Offset>,
     /// Whether a message of format 0 or 1 was read.
     has_legacy: bool,
+    /// See [`CleanedSegment::has_dirty_create_time`].
+    has_dirty_create_time: bool,
     /// See [`CleanedSegment::tombstone_end`].
     tombstone_end: Offset,
 }
@@ -208,6 +210,7 @@ impl CleanerPass {
             bytes_written: 0,
             first_changed,
             has_legacy: false,
+            has_dirty_create_time: false,
             tombstone_end: Offset::ZERO,
         };
         self.phase = Some(CleanerPhase::Writing(Box::new(group)));
@@ -263,6 +266,9 @@ impl CleanerPass {
             let batch = batch.map_err(|error| reader.corrupt(reader.chunk_position(), &error))?;
             position += batch.bytes().len();
             group.has_legacy |= batch.header.is_legacy();
+            group.has_dirty_create_time |= batch.header.base_offset >= self.view.first_dirty
+                && !batch.header.is_control()
+                && batch.header.timestamp_type() == TimestampType::CreateTime;
             let starts_epoch = self.view.epoch_starts.binary_search(&batch.header.base_offset).is_ok();
             let (start, is_boundary) = (out.len(), starts_epoch || ends_group && position == bytes.len());
             let result = filter.filter(&batch, &mut self.transactions, is_boundary, &mut out);
@@ -310,7 +316,7 @@ impl CleanerPass {
             return Ok(CleanerStep::Progress(0));
         };
         let sources = self.view.segments[group.sources].to_vec();
-        let cleaned = group.writer.finish(
+        let mut cleaned = group.writer.finish(
             sources,
             &self.view,
             group.has_legacy,
@@ -318,6 +324,7 @@ impl CleanerPass {
             first_changed,
             aborted,
         )?;
+        cleaned.has_dirty_create_time = group.has_dirty_create_time;
         Ok(CleanerStep::Swap(Box::new(cleaned)))
     }
 

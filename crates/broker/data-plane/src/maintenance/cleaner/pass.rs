@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use config::TimestampType;
 use log::LogError;
 use log::cleaner::{
     CleanedSegment, CleanerError, CleanerLimits, CleanerPass, CleanerStats, CleanerStep, CompactionConfig,
@@ -196,7 +197,10 @@ fn begin(
 fn early_compaction(state: &PartitionState, cleaned: &CleanedSegment, now: Timestamp) -> Option<Reason> {
     let (log, lag) = (state.log.as_ref()?, state.settings.topic.compaction_lag_min);
     let (end, age) = (log.replaced_end(cleaned)?, state.settings.arrival_retention()?);
-    (!lag.is_zero() && log.arrivals().has_recent(end, lag, now, age)).then(|| {
+    // Kafka and release 0.4 note no arrivals.
+    let has_wrong_type =
+        cleaned.has_dirty_create_time && state.settings.topic.timestamp_type == TimestampType::LogAppendTime;
+    (!lag.is_zero() && (has_wrong_type || log.arrivals().has_recent(end, lag, now, age))).then(|| {
         Reason::new(
             TrashCause::CompactionChanged,
             "compacted by the producers' timestamps, but not by LogAppendTime",
