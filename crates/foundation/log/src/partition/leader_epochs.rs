@@ -272,6 +272,23 @@ impl Log {
         Ok(())
     }
 
+    /// Rebuilds the cache if it lacks the epoch of a batch after damage, as a checkpoint from a backup does. A repair would
+    /// otherwise reject the batches of that epoch.
+    pub(super) fn verify_epochs_after_damage(&mut self) -> Result<(), LogError> {
+        let ends: Vec<_> =
+            self.damage_in(self.start_offset..self.end_offset).map(|it| it.offsets.end).collect();
+        for end in ends {
+            let next = self.batch_at(end).ok().flatten().filter(|it| !it.is_legacy());
+            if !self.epochs_verified
+                && next
+                    .is_some_and(|it| Some(it.leader_epoch) > self.epochs.epoch_for_offset(it.last_offset()))
+            {
+                self.rebuild_epochs(Some(MISMATCH))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the epochs of `known` that no scan finds, because they start in damage.
     pub(super) fn epochs_in_damage(&self, known: &LeaderEpochCache) -> Vec<(LeaderEpoch, Offset)> {
         known.iter().filter(|(_, start)| self.damage_in(*start..start.next()).next().is_some()).collect()

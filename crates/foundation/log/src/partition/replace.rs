@@ -79,6 +79,7 @@ impl Log {
         if self.check_undamaged(at..at.next()).is_ok() {
             return Err(RepairError::Stale);
         }
+        self.verify_epochs_after_damage()?;
         let index = self.segment_index(at);
         // All offsets below `fetched_end` are fetched, and the local batches from `position` on are copied.
         let (range, (fetched_end, position)) = match scope {

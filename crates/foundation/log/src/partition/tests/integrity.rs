@@ -328,6 +328,21 @@ fn a_wrong_epoch_cache_fails_checked_reads_only_until_a_verification() {
 }
 
 #[test]
+fn an_epoch_checkpoint_from_a_backup_does_not_reject_the_batches_of_a_repair() {
+    let disk = MemDisk::new();
+    let mut log = filled(&disk, SEGMENT_BYTES);
+    inject(&disk, &mut log, 14, Fault::Missing);
+    // Recovery adds the last epoch to such a checkpoint.
+    log.epochs.truncate_from_end(Offset::new(2));
+    log.epochs.assign(LeaderEpoch::new(2), Offset::new(30));
+    log.epochs.persist(&disk, &log.dir).expect("no fault");
+    let mut log = restart(&log, checkpoint(&log));
+    repair(&mut log, &mut [peer()], RepairScope::Ranges).expect("repaired");
+    assert_contains(&mut log, 0, 40);
+    assert!(log.epochs.iter().eq(peer().epochs.iter()));
+}
+
+#[test]
 fn batches_from_before_a_restart_are_cold_until_a_consumers_check_has_passed() {
     let log = filled(&MemDisk::new(), 10_000);
     let mut log = restart(&log, checkpoint(&log));
