@@ -13,6 +13,7 @@
 //! suspect START END
 //! differs BROKER START END
 //! dirty OFFSET
+//! aborts
 //! replaced START END, followed by lines `staged BASE` and `obsolete BASE`
 //! ```
 
@@ -63,6 +64,8 @@ pub(crate) struct LogManifest {
     pub difference: Option<(NodeId, Range<Offset>)>,
     /// The first dirty offset, if the cleaner checkpoint may have passed records that were not compacted.
     pub dirty_from: Option<Offset>,
+    /// Whether the log has had a [checksum file](crate::transactions) of transaction indexes.
+    pub has_aborts: bool,
     pub replacement: Option<Replacement>,
 }
 
@@ -157,6 +160,7 @@ impl LogManifest {
                     Some((NodeId::from_wire(fields.parse()?)?, fields.offset()?..fields.offset()?))
             }
             "dirty" => self.dirty_from = fields.offset(),
+            "aborts" => self.has_aborts = true,
             "replaced" => {
                 self.replacement.get_or_insert_default().offsets = fields.offset()?..fields.offset()?
             }
@@ -186,6 +190,7 @@ impl LogManifest {
         );
         text.extend(self.suspect.iter().map(|it| format!("suspect {} {}\n", it.start, it.end)));
         text.extend(self.dirty_from.map(|it| format!("dirty {it}\n")));
+        text.extend(self.has_aborts.then_some("aborts\n"));
         if let Some(Replacement { offsets, staged, obsolete }) = &self.replacement {
             text.extend([format!("replaced {} {}\n", offsets.start, offsets.end)]);
             text.extend(staged.iter().map(|it| format!("staged {it}\n")));

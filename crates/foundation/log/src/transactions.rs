@@ -20,7 +20,8 @@
 //! ```
 //!
 //! An index only grows unless the log is truncated or compacted. A stale line therefore either covers a
-//! prefix of the entries or causes an unnecessary rebuild. Kafka ignores this file.
+//! prefix of the entries or causes an unnecessary rebuild. Kafka ignores this file. The manifest notes
+//! that it exists. If it is lost, so may be the indexes, and those without a file are rebuilt.
 
 use std::io;
 use std::path::Path;
@@ -108,6 +109,11 @@ pub struct IndexChecksum {
     /// The number of entries covered.
     pub count: usize,
     crc: u32,
+}
+
+impl IndexChecksum {
+    /// Matches no file, so the index is rebuilt.
+    pub const UNKNOWN: Self = Self { count: u32::MAX as usize, crc: 0 };
 }
 
 /// The transaction index of one segment.

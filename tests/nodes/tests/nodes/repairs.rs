@@ -266,20 +266,31 @@ fn a_replica_that_is_being_removed_counts_as_a_copy_until_a_user_accepts_the_los
 }
 
 #[test]
-fn no_aborted_record_is_served_after_all_indexes_and_checksums_were_removed() {
-    run(async {
-        let mut site = Site::start(&[2], &[]).await;
-        site.cluster.stop(2).await;
-        let disk = site.cluster.disk(2).clone();
-        for (path, _) in disk.files().into_iter().filter(|(path, _)| path.starts_with("/data/t-0")) {
-            if path.extension().is_none_or(|it| it != "log" && it != "metadata") {
-                disk.remove_file(&path).expect("it exists");
+fn no_aborted_record_is_served_after_the_indexes_and_their_checksums_were_removed() {
+    for keeps_other_files in [false, true] {
+        run(async {
+            let mut site = Site::start(&[2], &[]).await;
+            site.cluster.stop(2).await;
+            let disk = site.cluster.disk(2).clone();
+            for (path, _) in disk.files().into_iter().filter(|(path, _)| path.starts_with("/data/t-0")) {
+                let is_removed = match path.extension().and_then(|it| it.to_str()) {
+                    Some("log" | "metadata") => false,
+                    Some("txnindex") => true,
+                    _ => !keeps_other_files || path.ends_with("aborted-transactions"),
+                };
+                if is_removed {
+                    disk.remove_file(&path).expect("it exists");
+                }
             }
-        }
-        site.cluster.boot(2).await;
-        settle().await;
-        site.check_records(2).await;
-    });
+            // A restart before the first read must not forget the loss.
+            site.cluster.boot(2).await;
+            site.cluster.ready(2).await;
+            site.cluster.stop(2).await;
+            site.cluster.boot(2).await;
+            settle().await;
+            site.check_records(2).await;
+        });
+    }
 }
 
 impl Site {

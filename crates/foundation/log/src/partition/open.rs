@@ -35,7 +35,7 @@ use crate::prefixes::SyncedPrefix;
 use crate::producers::{PendingVerifications, ProducerStateManager};
 use crate::segment::{BatchCursor, FileBatch, LOG_SUFFIX, LogSegment, file_name};
 use crate::summary::SummaryCheck;
-use crate::transactions::{self, TransactionIndex};
+use crate::transactions::TransactionIndex;
 use crate::trash::LogTrash;
 use crate::trash::remove::{self, Clearance};
 
@@ -172,9 +172,7 @@ impl Log {
         }
         log.segments = segments;
         let missing_tail = log.compare_segments(&params)?;
-        if entries.iter().any(|entry| entry.name == transactions::CHECKSUMS_FILE) {
-            log.load_txn_index_checksums()?;
-        }
+        log.load_txn_index_checksums(&entries)?;
         let unsynced = params.recovery_point.max(params.first_dirty);
         log.begin_intent_check(unsynced, params.was_killed);
         let (report, rescanned) = log.recover(params)?;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use disk::{read_file, write_atomically};
+use disk::{DirEntry, read_file, write_atomically};
 use model::{Offset, Timestamp};
 use records::batch::{BatchHeader, BatchRef, EndMarker};
 
@@ -19,7 +19,7 @@ use crate::partition::{AppendError, Log};
 use crate::producers::{
     CompletedTxn, ProducerError, ProducerStateManager, TransactionEnd, VerificationGuard, VerificationParams,
 };
-use crate::segment::{FileBatch, SNAPSHOT_SUFFIX, file_name};
+use crate::segment::{FileBatch, SNAPSHOT_SUFFIX, TRANSACTION_INDEX_SUFFIX, file_name, parse_name};
 use crate::transactions::{
     AbortedTxn, CHECKSUMS_FILE, IndexChecksum, PersistResult, TransactionIndex, read_checksums,
     write_checksums,
@@ -439,23 +439,36 @@ impl Log {
         Ok((ProducerStateManager::default(), first_base))
     }
 
-    /// Writes the checksums of the non-empty transaction indexes, if there are any.
+    /// Writes the checksums of the non-empty transaction indexes, if there have been any.
     pub(super) fn write_txn_index_checksums(&mut self) -> Result<(), LogError> {
         let checksums =
             self.segments.iter_mut().map(|segment| (segment.base_offset, segment.txn_index.checksum()));
         let checksums: Vec<(Offset, IndexChecksum)> =
             checksums.filter(|(_, checksum)| checksum.count > 0).collect();
-        if checksums.is_empty() {
+        if checksums.is_empty() && !self.manifest.contents.has_aborts {
             return Ok(());
         }
         self.poison_unless_temporary(
             |log| write_checksums(log.disk.as_ref(), &log.dir, &checksums),
             "write to",
-        )
+        )?;
+        self.manifest.is_dirty |= !std::mem::replace(&mut self.manifest.contents.has_aborts, true);
+        Ok(())
     }
 
     /// Loads the stored checksums, against which the transaction indexes are verified when they are loaded.
-    pub(super) fn load_txn_index_checksums(&mut self) -> Result<(), LogError> {
+    /// `entries` is the listing of the log's directory.
+    pub(super) fn load_txn_index_checksums(&mut self, entries: &[DirEntry]) -> Result<(), LogError> {
+        if entries.iter().all(|it| it.name != CHECKSUMS_FILE) {
+            if self.manifest.contents.has_aborts {
+                let indexed: BTreeSet<Offset> =
+                    entries.iter().filter_map(|it| parse_name(&it.name, TRANSACTION_INDEX_SUFFIX)).collect();
+                for segment in self.segments.iter_mut().filter(|it| !indexed.contains(&it.base_offset)) {
+                    segment.txn_index.expect_checksum(IndexChecksum::UNKNOWN);
+                }
+            }
+            return Ok(());
+        }
         let path = self.dir.join(CHECKSUMS_FILE);
         let checksums = read_checksums(self.disk.as_ref(), &self.dir).map_err(LogError::io("read", &path))?;
         for (base, checksum) in checksums {
