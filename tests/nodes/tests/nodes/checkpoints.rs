@@ -140,6 +140,22 @@ fn corrupt_log_start_checkpoint_after_a_kill_hides_no_records() {
 }
 
 #[test]
+fn missing_log_start_checkpoint_after_a_kill_returns_no_deleted_records() {
+    run(async {
+        let mut cluster = stopped_cluster().await;
+        cluster.boot(1).await;
+        cluster.ready(1).await;
+        cluster.kill_for_restart(1);
+        cluster.disk(1).remove_file(&Path::new("/data").join(LOG_START)).expect("it exists");
+        cluster.boot(1).await;
+        cluster.ready(1).await;
+        let client = cluster.client(1).await;
+        wait_for_isr(&client, "t", "1 [1]").await;
+        assert_eq!(offset_at(&client, "t", -2).await, 1);
+    });
+}
+
+#[test]
 fn stale_log_start_checkpoint_after_a_kill_hides_no_records() {
     run(async {
         let mut cluster = stopped_cluster().await;

@@ -255,9 +255,10 @@ fn open_in_parallel(load_options: &LoadOptions, jobs: &[LoadJob]) -> BTreeMap<To
 type CheckpointEntries = [CheckpointOffsets; PER_LOG_CHECKPOINTS.len()];
 
 /// An unreadable checkpoint is treated as empty. Zero only causes more recovery, except as a log start offset. So this
-/// also returns whether those are unknown.
+/// also returns whether those are unknown, because their file is missing or unreadable.
 fn read_checkpoints(disk: &dyn Disk, dir: &Path) -> Result<(CheckpointEntries, bool), DataPlaneError> {
-    let (mut checkpointed, mut is_start_unknown) = (CheckpointEntries::default(), false);
+    let mut checkpointed = CheckpointEntries::default();
+    let mut is_start_unknown = disk.exists(&dir.join(LOG_START)).is_ok_and(|exists| !exists);
     for (lines, name) in checkpointed.iter_mut().zip(PER_LOG_CHECKPOINTS) {
         match checkpoint::read(disk, dir, name) {
             Ok(read) => *lines = read,

@@ -50,7 +50,7 @@ pub struct RecoveryParams {
     pub recovery_point: Offset,
     /// From `log-start-offset-checkpoint`. Records below it are not served.
     pub start_offset: Offset,
-    /// Whether that file was unreadable, so that a start offset of 0 is only an assumption.
+    /// Whether that file was missing or unreadable, so that a start offset of 0 is only an assumption.
     pub is_start_unknown: bool,
     /// Whether [`Log::persist_start_offset`] preceded that checkpoint, so that it can be verified after a crash too.
     pub verifies_start: bool,
