@@ -194,6 +194,9 @@ fn a_verification_rebuilds_a_missing_transaction_index_that_has_no_checksum() {
         let disk = MemDisk::new();
         let mut log = build(&disk, text, Codec::None);
         log.flush().expect("no fault");
+        // The checksum file has never existed, as in a log of Kafka.
+        (log.manifest.contents.has_aborts, log.manifest.is_dirty) = (false, true);
+        log.store_manifest().expect("no fault");
         for (path, _) in disk.files() {
             if path.extension().is_some_and(|it| it == "txnindex")
                 || path.ends_with(crate::transactions::CHECKSUMS_FILE)
