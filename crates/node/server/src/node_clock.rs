@@ -28,7 +28,7 @@ use private_rpc::operations::{ClusterTime, ExchangeClocks};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::reference::TOLERANCE_MS;
-use self::reference::{Reading, Reference, Trust, offset_of, time_at};
+use self::reference::{Reading, Reference, offset_of, time_at};
 use self::samples::{ClockSamples, Median, Sample};
 pub(crate) use self::tracker::SavedTime;
 use self::tracker::TimeTracker;
@@ -37,6 +37,8 @@ use self::tracker::TimeTracker;
 pub(crate) const DELAY_MAX: Duration = Duration::from_secs(2);
 /// The longest time between two updates that is not a pause.
 const UPDATE_GAP_MAX: Duration = Duration::from_secs(10);
+/// The time after a pause in which nothing expires. A broker needs it to learn of the config changes that it has missed.
+const RESUME_WAIT: Duration = Duration::from_secs(10);
 
 /// A clock whose [`Clock::agreed`] takes the other nodes' clocks into account. That method takes no lock.
 pub struct NodeClock {
@@ -46,6 +48,8 @@ pub struct NodeClock {
     reference: [AtomicI64; 2],
     /// The monotonic time of the last update. It is stored after `reference`, and loaded before it.
     updated_at: AtomicU64,
+    /// The end of the last [`RESUME_WAIT`], with the same ordering as `reference`.
+    expires_from: AtomicU64,
     state: Mutex<State>,
     may_stamp: CancellationToken,
 }
@@ -63,7 +67,15 @@ impl NodeClock {
         let reference = tracker.reference().pack().map(AtomicI64::new);
         let updated_at = AtomicU64::new(reading.now.get());
         let state = Mutex::new(State { tracker, samples: ClockSamples::default() });
-        Self { node, machine, reference, updated_at, state, may_stamp: CancellationToken::new() }
+        Self {
+            node,
+            machine,
+            reference,
+            updated_at,
+            expires_from: AtomicU64::new(0),
+            state,
+            may_stamp: CancellationToken::new(),
+        }
     }
 
     /// Returns a token that is canceled once the node has seen enough other clocks, or has stopped waiting for them.
@@ -170,6 +182,7 @@ impl NodeClock {
         let reading = read(self.machine.as_ref());
         if let Some(paused_at) = self.paused_since(reading.now) {
             state.tracker.resume(paused_at, reading);
+            self.expires_from.store(reading.now.after(RESUME_WAIT).get(), Ordering::Relaxed);
         }
         let result = change(&mut state, reading);
         for (word, value) in self.reference.iter().zip(state.tracker.reference().pack()) {
@@ -200,13 +213,15 @@ impl Clock for NodeClock {
         if is_planted!(OwnClockExpires) {
             return AgreedTime::exact(wall);
         }
-        let was_paused = self.paused_since(now).is_some();
+        let is_resuming =
+            self.paused_since(now).is_some() || now.get() < self.expires_from.load(Ordering::Relaxed);
         let words = self.reference.each_ref().map(|word| word.load(Ordering::Relaxed));
-        let mut reference = Reference::unpack(words);
-        if was_paused {
-            reference.trust = Trust::Waiting;
+        let time = Reference::unpack(words).agreed(Reading { wall, now });
+        if is_resuming {
+            AgreedTime { stamp: time.stamp, ..AgreedTime::exact(Timestamp::new(0)) }
+        } else {
+            time
         }
-        reference.agreed(Reading { wall, now })
     }
 
     fn agreed_for(&self, retention: Duration) -> AgreedTime {
@@ -265,9 +280,9 @@ mod tests {
             clock.stop_waiting();
             tokio::time::advance(Duration::from_secs(pause_s)).await;
             assert!(!clock.agreed().is_known());
-            clock.note_running();
-            assert!(!clock.agreed().is_known());
             clock.stop_waiting();
+            assert!(!clock.agreed().is_known());
+            run_for(&[&clock], RESUME_WAIT).await;
             let AgreedTime { confirmed, presumed, stamp } = clock.agreed();
             assert_eq!((presumed, stamp), (clock.wall(), clock.wall()));
             assert_eq!(presumed.get() - confirmed.get(), doubted_s * 1_000);
