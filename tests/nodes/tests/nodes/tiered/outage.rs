@@ -62,6 +62,17 @@ fn a_new_leader_serves_its_local_records_to_every_kind_of_consumer() {
 }
 
 #[test]
+fn a_listing_does_not_name_a_topic_without_uploads() {
+    run(async {
+        let (cluster, _, _, _) = start(&CONFIGS).await;
+        let leader = cluster.client(2).await;
+        write(&leader, 0..1).await;
+        let listing = leader.invoke(ListTrash { query: TrashQuery::default() }).await.expect("a listing");
+        assert!(listing.unread_topics.is_empty());
+    });
+}
+
+#[test]
 fn a_listing_and_a_restore_name_the_topic_whose_remote_trash_cannot_be_read() {
     run(async {
         let (mut cluster, store, client, _) = start(&CONFIGS).await;

@@ -9,7 +9,7 @@
 use std::ops::Range;
 
 use log::{ClosedSegment, LogError, RetentionLimits};
-use model::{Offset, Timestamp, is_planted};
+use model::{LeaderEpoch, Offset, Timestamp, is_planted};
 use removal::{Disposal, Proposal, decide};
 use tiering::{InactiveSegment, Manifest, RemoteRetention, UploadBacklog};
 
@@ -105,6 +105,13 @@ pub fn start_after_retention(state: &PartitionState, manifest: &Manifest, wall: 
     let start =
         if manifest.end().is_some_and(|end| start >= end) { start.max(log.start_offset()) } else { start };
     start.max(state.remote.start())
+}
+
+/// Whether a leader must load its manifest even without an upload. An earlier leader may have uploaded records that its log lacks.
+pub fn may_have_manifest(state: &PartitionState) -> bool {
+    state.replica.leader_epoch() > Some(LeaderEpoch::default())
+        || state.log_start_offset() > Offset::ZERO
+        || state.remote.start() > Offset::ZERO
 }
 
 /// Returns the segments that are not uploaded yet.

@@ -197,11 +197,7 @@ fn decide(
         return Ok(TieringAction::Commit(pending));
     }
     let Some(loaded) = state.remote.loaded_manifest(epoch).cloned() else {
-        // An earlier leader may have uploaded records that this log lacks.
-        let needs_manifest = epoch > LeaderEpoch::default()
-            || local::backlog(&mut state).segments > 0
-            || state.log_start_offset() > Offset::ZERO
-            || state.remote.start() > Offset::ZERO;
+        let needs_manifest = local::may_have_manifest(&state) || local::backlog(&mut state).segments > 0;
         return Ok(if needs_manifest { TieringAction::LoadManifest } else { TieringAction::Idle });
     };
     let manifest = &loaded.manifest;

@@ -14,7 +14,7 @@ use tiering::TrashNote;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::maintenance::remote::trash::TrashRules;
-use crate::maintenance::remote::{is_tiering_leader, location};
+use crate::maintenance::remote::{is_tiering_leader, local, location};
 use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::RemoteLogManager;
@@ -57,7 +57,9 @@ pub async fn of_leaders(plane: &Arc<PlaneState>, query: &TrashQuery) -> TrashLis
 
 /// Whether a leader has yet to load a manifest that may have entries.
 fn lacks_manifest(state: &PartitionState) -> bool {
-    let is_unloaded = state.settings.topic.remote.is_enabled && state.loaded_manifest().is_none();
+    let is_unloaded = state.settings.topic.remote.is_enabled
+        && state.loaded_manifest().is_none()
+        && local::may_have_manifest(state);
     is_tiering_leader(state) && (is_unloaded || state.awaits_clearing())
 }
 
