@@ -2,7 +2,8 @@
 
 use config::TimestampType;
 use log::{Log, LogError, RetentionLimits};
-use model::{LeaderEpoch, MetadataStatus, Offset, TopicId, is_planted};
+use metadata::Image;
+use model::{LeaderEpoch, MetadataStatus, NodeId, Offset, TopicId, is_planted};
 use removal::{Disposal, Evidence, FollowerRules, Protection, RemoteCopy, Retention};
 
 use crate::partitions::partition::{Partition, PartitionKey};
@@ -79,7 +80,9 @@ impl PlaneState {
             // See `protections`. A change stays recent while the trash is off.
             change: change.retention.filter(|_| !self.trash.retention().is_zero()),
             overdue: settings.overdue,
-            is_unconfirmed: change.is_unconfirmed || may_be_enlarged,
+            is_unconfirmed: change.is_unconfirmed
+                || may_be_enlarged
+                || (settings.has_unagreed_rule && lacks_brokers_to_agree(image, self.options.node)),
             expects_append_time: settings.topic.timestamp_type == TimestampType::LogAppendTime,
             early_expiry: settings.early_expiry(image),
             protections: self.protections(key, settings),
@@ -161,6 +164,13 @@ impl PlaneState {
             may_precede_purges: !self.is_in_isr(partition),
         }
     }
+}
+
+/// Whether the controller has the settings of broker `node`, but too few brokers are live to agree, as after a full stop for an
+/// upgrade.
+fn lacks_brokers_to_agree(image: &Image, node: NodeId) -> bool {
+    let live = || image.brokers().filter(|it| !it.fenced || it.id == node).count();
+    image.broker(node).is_some_and(|it| !it.settings.is_empty()) && 2 * live() <= image.brokers().count()
 }
 
 /// Returns the local limits of a tiered topic, except those that only default to the limits of the whole log.

@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use log::Log;
 use log::deletion_hold::{DeletionHold, FILE_NAME};
 use model::{AgreedValue, AgreedValues, LeaderEpoch, Offset, Timestamp, TopicId, TrashCause};
-use record_schemas::metadata::{ConfigRecord, RegisterBrokerRecord, RemoveTopicRecord};
+use record_schemas::metadata::{ConfigRecord, RegisterBrokerRecord, RemoveTopicRecord, SettingValue};
 use records::batch::{BatchBuilder, NewRecord, patch};
 use records::codec::Codec;
 use removal::{DetailFlag, Disposal, Reason};
@@ -232,6 +232,26 @@ fn size_retention_erases_only_once_another_broker_is_known_to_compress_equally()
             assert_eq!(cause_after(PeerComparison::Equal), cause, "a correction ends the protection");
             let differs = PeerComparison::Differs(model::NodeId::new(2));
             assert_eq!(cause_after(differs), Some(TrashCause::NodeConfigChanged));
+        });
+    }
+}
+
+#[test]
+fn a_broker_that_starts_before_a_majority_erases_nothing_by_its_own_file() {
+    for (has_settings, is_peer_fenced, expected) in
+        [(true, true, true), (true, false, false), (false, true, false)]
+    {
+        run(async {
+            let mut harness = Harness::open_configured(&disk(), "").await;
+            let setting = SettingValue { name: "log.retention.ms".to_owned(), value: "604800000".to_owned() };
+            let settings = Vec::from_iter(has_settings.then_some(setting));
+            let own = RegisterBrokerRecord { broker_id: 1, settings, ..Default::default() };
+            let peer = RegisterBrokerRecord { broker_id: 2, fenced: is_peer_fenced, ..Default::default() };
+            harness.apply_records(vec![own.into(), peer.into()]).await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
+            let replica = harness.data.plane.partitions().remove(0);
+            let retention = harness.data.plane.retention(replica.key, &replica.peek().settings);
+            assert_eq!(retention.is_unconfirmed, expected, "{has_settings} {is_peer_fenced}");
         });
     }
 }
