@@ -60,6 +60,8 @@ pub struct TopicSettings {
     timestamp_doubt: Option<TrashCause>,
     /// Whether a dynamic config enables its compaction.
     pub is_compaction_dynamic: bool,
+    /// Whether a dynamic config sets its `min.compaction.lag.ms`.
+    pub is_lag_dynamic: bool,
     /// The laxer retention and compaction that the metadata has recorded, and the cause for what they would keep.
     pub earlier: Option<(TopicConfig, TrashCause)>,
     /// The stricter changes that are no longer recent.
@@ -143,6 +145,7 @@ impl TopicSettings {
             has_unagreed_rule: false,
             timestamp_doubt: None,
             is_compaction_dynamic: false,
+            is_lag_dynamic: false,
             earlier: None,
             past: None,
             overdue: RetentionLimits::default(),
@@ -479,6 +482,8 @@ impl SettingsResolver {
             image.settings().agreed().is_empty() && rules.iter().any(|it| !it.is_dynamic());
         settings.timestamp_doubt = timestamp_doubt(&settings.topic, overrides, &self.layers(image));
         settings.is_compaction_dynamic = rules.iter().any(|it| !it.kind.is_retention() && it.is_dynamic());
+        settings.is_lag_dynamic =
+            rules.iter().any(|it| it.kind == DeletionKind::Compaction && it.is_limit_dynamic);
         let (layers, (routine, cause)) = (self.layers(image), self.routine_values(image, overrides, change));
         settings.earlier = (routine != uniform::topic_values(overrides, &layers))
             .then(|| (TopicConfig::resolve(&routine, &layers), cause));

@@ -46,9 +46,10 @@ const UNREPORTED_SUFFIX: &str = " unreported";
 const BASIS_INFIX: &str = " basis ";
 const CODEC_INFIX: &str = " codec ";
 const FILE_BYTES_MAX: u64 = 256 << 20;
-/// The indexes of the retention limits in [`Rules`].
+/// The indexes of the retention limits and of the compaction lag in [`Rules`].
 const AGE: usize = 0;
 const SIZE: usize = 1;
+const LAG: usize = 2;
 
 /// The limit of each [`DeletionKind`], or `None` if that kind deletes nothing. A higher limit deletes less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -281,7 +282,7 @@ impl SettingsHistory {
         }
         let mut tightened = state.replace_basis(topic, &settings.basis);
         // Release 0.4 stored no basis, but its rules show a compaction.
-        tightened[SIZE] |= history.current.0[2].is_some() && !settings.topic.cleanup.compact;
+        tightened[SIZE] |= history.current.0[LAG].is_some() && !settings.topic.cleanup.compact;
         for kind in (0..tightened.len()).filter(|&kind| tightened[kind] && current.0[kind].is_some()) {
             history.earlier.0[kind] = None;
             if !is_stricter {
@@ -303,8 +304,9 @@ impl SettingsHistory {
             None => (history.earlier, history.change.0),
         };
         // Without a record in the metadata, a command may have changed the topic while this broker was down.
+        let is_lag_by_file = earlier.0[LAG] > current.0[LAG] && !settings.is_lag_dynamic;
         let is_by_file = cause == TrashCause::NodeConfigChanged
-            && (settings.earlier.is_some() || !settings.is_compaction_dynamic);
+            && (settings.earlier.is_some() || !settings.is_compaction_dynamic || is_lag_by_file);
         if is_stricter && is_by_file {
             state.unreported.insert(topic);
         } else if is_stricter {

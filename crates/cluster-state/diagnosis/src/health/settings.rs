@@ -207,6 +207,7 @@ pub(super) fn replication_factor(topic: &TopicObservation) -> Option<usize> {
 }
 
 fn disagreement(SettingDifference { key, own, agreed }: &SettingDifference) -> Risk {
+    let agreed = if agreed.is_empty() { "empty" } else { agreed };
     let message = format!("{key}={own} has no effect, because the cluster's agreed value is {agreed}");
     let fix = "use one value in the configuration files and dynamic configs of all brokers";
     ("settings-differ", message, format!("{fix}; {}", uniform::change_rule(key)))

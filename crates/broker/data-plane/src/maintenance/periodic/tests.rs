@@ -502,6 +502,27 @@ fn a_changed_file_is_noticed_whichever_log_directory_is_new_or_rolled_back() {
 }
 
 #[test]
+fn a_file_that_has_lost_its_lag_is_blamed_although_a_topic_config_enables_the_compaction() {
+    for (earlier_lag, expected) in [("5000,86400000", true), ("-1,-1", false)] {
+        run(async {
+            let disk = disk();
+            let history = format!("{TOPIC} -1,-1,{earlier_lag} -1,-1,{earlier_lag} retention-changed\n");
+            write_atomically(&disk, Path::new("/a/kastle-deletion-settings"), history.as_bytes())
+                .expect("no fault");
+            let mut harness = Harness::open_configured(&disk, "").await;
+            let (resource_name, name) = ("t".to_owned(), "cleanup.policy".to_owned());
+            let config =
+                ConfigRecord { resource_type: 2, resource_name, name, value: Some("compact".to_owned()) };
+            harness.apply_records(vec![topic(TOPIC, "t"), config.into(), partition(TOPIC, 0, &[1], 1)]).await;
+            let plane = &harness.data.plane;
+            let settings = plane.partitions()[0].peek().settings.clone();
+            let reason = plane.trash.observe(TOPIC, &settings).compaction.expect("a change");
+            assert_eq!(reason.detail.flag == Some(removal::DetailFlag::ConfigFile), expected);
+        });
+    }
+}
+
+#[test]
 fn the_pruning_of_share_group_state_is_stated_to_followers() {
     run(async {
         let mut harness = Harness::open(&disk(), true).await;
