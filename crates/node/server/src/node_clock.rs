@@ -180,8 +180,10 @@ impl NodeClock {
     fn update<T>(&self, change: impl FnOnce(&mut State, Reading) -> T) -> T {
         let mut state = self.state();
         let reading = read(self.machine.as_ref());
-        if let Some(paused_at) = self.paused_since(reading.now) {
-            state.tracker.resume(paused_at, reading);
+        // A node that still waits for the time, as during a long startup, has none to lose.
+        if let Some(saved) = self.paused_since(reading.now).and_then(|it| state.tracker.saved(it)) {
+            state.tracker = TimeTracker::new(reading, Some(saved));
+            state.tracker.allow_stamps();
             self.expires_from.store(reading.now.after(RESUME_WAIT).get(), Ordering::Relaxed);
         }
         let result = change(&mut state, reading);

@@ -111,13 +111,6 @@ impl TimeTracker {
         tracker
     }
 
-    /// Continues as after a restart of a node that stopped at `paused_at`.
-    pub(super) fn resume(&mut self, paused_at: Millis, reading: Reading) {
-        let Some(saved) = self.saved(paused_at) else { return };
-        *self = Self::new(reading, Some(saved));
-        self.allow_stamps();
-    }
-
     pub(super) fn reference(&self) -> Reference {
         self.reference
     }

@@ -517,7 +517,7 @@ fn a_file_that_has_lost_its_lag_is_blamed_although_a_topic_config_enables_the_co
             let plane = &harness.data.plane;
             let settings = plane.partitions()[0].peek().settings.clone();
             let reason = plane.trash.observe(TOPIC, &settings).compaction.expect("a change");
-            assert_eq!(reason.detail.flag == Some(removal::DetailFlag::ConfigFile), expected);
+            assert_eq!(reason.detail.flag == Some(DetailFlag::ConfigFile), expected);
         });
     }
 }
