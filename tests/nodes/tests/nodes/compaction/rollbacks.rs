@@ -206,7 +206,9 @@ async fn restart(cluster: &mut Cluster) -> Client {
 
 #[test]
 fn a_backup_that_is_copied_over_a_compacted_log_revives_no_key() {
-    for suffix in ["", ".log", "00000000000000000000.log"] {
+    for (suffix, has_evidence) in
+        [("", true), ("", false), (".log", true), ("00000000000000000000.log", true)]
+    {
         run(async move {
             let (mut cluster, client) = start("1").await;
             let mut writer = RecordWriter::new(&client, "t");
@@ -226,11 +228,21 @@ fn a_backup_that_is_copied_over_a_compacted_log_revives_no_key() {
                     write_atomically(cluster.disk(3), &path, &bytes).expect("no fault");
                 }
             }
+            if !has_evidence {
+                // After a crash, and with a backup that has the second file, both can be as old as the backup.
+                for name in [prefixes::FILE_NAME, "t-0/kastle-tombstone-end"] {
+                    cluster.disk(3).remove_file(&Path::new("/data").join(name)).expect("it exists");
+                }
+            }
             cluster.boot(3).await;
             sleep(Duration::from_secs(60)).await;
             cluster.stop(3).await;
             cluster.stop(2).await;
-            assert_eq!(restart_and_fail_over(&mut cluster).await, writer.latest(), "*{suffix}");
+            assert_eq!(
+                restart_and_fail_over(&mut cluster).await,
+                writer.latest(),
+                "*{suffix} {has_evidence}"
+            );
         });
     }
 }

@@ -330,6 +330,9 @@ impl Log {
                 self.manifest.was_rolled_back = true;
             }
             let manifest = &mut self.manifest.contents;
+            // The end of the removed tombstones may be from the same backup. Only a gap then shows the older files.
+            self.manifest.was_rolled_back |=
+                !manifest.segments.is_empty() && manifest.end().max(manifest.compacted_end) < first_dirty;
             // That file has no checksum. If it is too high, a pass would remove tombstones but not the records that they delete.
             if first_dirty > manifest.compacted_end && !manifest.segments.is_empty() {
                 manifest.dirty_from.get_or_insert(manifest.compacted_end);
