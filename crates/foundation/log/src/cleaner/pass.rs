@@ -76,8 +76,8 @@ struct SegmentGroup {
     first_changed: Option<Offset>,
     /// Whether a message of format 0 or 1 was read.
     has_legacy: bool,
-    /// See [`CleanedSegment::has_dirty_create_time`].
-    has_dirty_create_time: bool,
+    /// See [`CleanedSegment::create_time_written`].
+    create_time_written: Option<Timestamp>,
     /// See [`CleanedSegment::tombstone_end`].
     tombstone_end: Offset,
 }
@@ -210,7 +210,7 @@ impl CleanerPass {
             bytes_written: 0,
             first_changed,
             has_legacy: false,
-            has_dirty_create_time: false,
+            create_time_written: None,
             tombstone_end: Offset::ZERO,
         };
         self.phase = Some(CleanerPhase::Writing(Box::new(group)));
@@ -266,9 +266,9 @@ impl CleanerPass {
             let batch = batch.map_err(|error| reader.corrupt(reader.chunk_position(), &error))?;
             position += batch.bytes().len();
             group.has_legacy |= batch.header.is_legacy();
-            group.has_dirty_create_time |= batch.header.base_offset >= self.view.first_dirty
-                && !batch.header.is_control()
-                && batch.header.timestamp_type() == TimestampType::CreateTime;
+            if !batch.header.is_control() && batch.header.timestamp_type() == TimestampType::CreateTime {
+                group.create_time_written = group.create_time_written.max(Some(reader.modified));
+            }
             let starts_epoch = self.view.epoch_starts.binary_search(&batch.header.base_offset).is_ok();
             let (start, is_boundary) = (out.len(), starts_epoch || ends_group && position == bytes.len());
             let result = filter.filter(&batch, &mut self.transactions, is_boundary, &mut out);
@@ -324,7 +324,7 @@ impl CleanerPass {
             first_changed,
             aborted,
         )?;
-        cleaned.has_dirty_create_time = group.has_dirty_create_time;
+        cleaned.create_time_written = group.create_time_written;
         Ok(CleanerStep::Swap(Box::new(cleaned)))
     }
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use disk::{Disk, DiskFile, OpenMode};
-use model::{LeaderEpoch, Offset};
+use model::{LeaderEpoch, Offset, Timestamp};
 use records::batch::BatchHeader;
 
 use crate::cleaner::{CleanerError, LogView, SourceSegment};
@@ -40,8 +40,8 @@ pub struct CleanedSegment {
     pub(crate) start_epoch: Option<LeaderEpoch>,
     /// Whether the replaced segments have messages of format 0 or 1, so that this one may end before them.
     pub(crate) has_legacy: bool,
-    /// Whether they have a batch with its producer's timestamps that no earlier pass has compacted.
-    pub has_dirty_create_time: bool,
+    /// The latest modification time of those that have a batch with its producer's timestamps.
+    pub create_time_written: Option<Timestamp>,
     /// The offset after the last tombstone or marker that it omits because of its age, or 0.
     pub tombstone_end: Offset,
     /// The offset of the first batch that it omits, rewrites or moves to an earlier segment. A merge counts because the
@@ -116,7 +116,7 @@ impl SegmentWriter {
             start_offset: view.start_offset,
             start_epoch: view.start_epoch,
             has_legacy,
-            has_dirty_create_time: false,
+            create_time_written: None,
             tombstone_end,
             first_changed,
         })

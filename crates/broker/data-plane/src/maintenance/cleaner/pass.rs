@@ -18,7 +18,7 @@ use log::cleaner::{
 };
 use log::deletion_hold::DeletionKind;
 use model::{AgreedTime, Offset, Timestamp, TrashCause};
-use removal::{Proposal, Reason, decide};
+use removal::{Proposal, Reason, decide, is_older};
 use tokio::time::Instant;
 
 use crate::integrity::verify_unlisted;
@@ -198,8 +198,8 @@ fn early_compaction(state: &PartitionState, cleaned: &CleanedSegment, now: Times
     let (log, lag) = (state.log.as_ref()?, state.settings.topic.compaction_lag_min);
     let (end, age) = (log.replaced_end(cleaned)?, state.settings.arrival_retention()?);
     // Kafka and release 0.4 note no arrivals.
-    let has_wrong_type =
-        cleaned.has_dirty_create_time && state.settings.topic.timestamp_type == TimestampType::LogAppendTime;
+    let has_wrong_type = state.settings.topic.timestamp_type == TimestampType::LogAppendTime
+        && cleaned.create_time_written.is_some_and(|it| !is_older(it, now, lag));
     (!lag.is_zero() && (has_wrong_type || log.arrivals().has_recent(end, lag, now, age))).then(|| {
         Reason::new(
             TrashCause::CompactionChanged,
