@@ -381,7 +381,7 @@ impl<H: CoordinatorShard> ShardRuntime<H> {
     /// Runs the shard's expired timers.
     fn on_timeout(&self, open: &mut Open<H>, mut now: Now) {
         let is_due = open.shard.next_deadline().is_some_and(|due| due <= now.clock);
-        if is_due && !self.leader.has_current_metadata() {
+        if is_due && !self.leader.has_current_settings() {
             // The cluster may have agreed on a longer retention, and expired state has no trash.
             now.confirmed = Timestamp::new(0);
         } else if is_due {

@@ -166,11 +166,15 @@ impl PlaneState {
     }
 }
 
-/// Whether the controller has the settings of broker `node`, but too few brokers are live to agree, as after a full stop for an
-/// upgrade.
+/// Whether the controller has the settings of broker `node`, but has chosen no agreed values yet, as during an upgrade.
+pub(super) fn awaits_agreement(image: &Image, node: NodeId) -> bool {
+    image.settings().agreed().is_empty() && image.broker(node).is_some_and(|it| !it.settings.is_empty())
+}
+
+/// Whether too few brokers are live for an awaited agreement, as after a full stop for an upgrade.
 fn lacks_brokers_to_agree(image: &Image, node: NodeId) -> bool {
     let live = || image.brokers().filter(|it| !it.fenced || it.id == node).count();
-    image.broker(node).is_some_and(|it| !it.settings.is_empty()) && 2 * live() <= image.brokers().count()
+    awaits_agreement(image, node) && 2 * live() <= image.brokers().count()
 }
 
 /// Returns the local limits of a tiered topic, except those that only default to the limits of the whole log.

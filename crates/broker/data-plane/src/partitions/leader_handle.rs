@@ -26,6 +26,7 @@ use replica::ReplicaRole;
 
 pub use self::mirror::{MirrorWriteError, MirroredLog};
 use crate::partitions::durability;
+use crate::partitions::evidence::awaits_agreement;
 use crate::partitions::integrity::{CHECKED_BYTES_MAX, WHOLE_LOG};
 use crate::partitions::partition::{self, LeaderAppendError, Partition, PartitionError, PartitionState};
 use crate::partitions::plane::PlaneState;
@@ -171,9 +172,11 @@ impl LeaderHandle {
         self.plane.options.clock.agreed_for(retention).confirmed
     }
 
-    /// Whether a controller has recently confirmed the broker's metadata.
-    pub fn has_current_metadata(&self) -> bool {
+    /// Whether a controller has recently confirmed the broker's metadata, and is not still waiting for agreed settings.
+    pub fn has_current_settings(&self) -> bool {
+        let image = &self.plane.options.published.get().image;
         self.plane.metadata_status(None) == MetadataStatus::Current
+            && !awaits_agreement(image, self.plane.options.node)
     }
 
     /// Returns the monotonic time, and the timestamp for an append.

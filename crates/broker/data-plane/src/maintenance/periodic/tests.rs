@@ -252,6 +252,7 @@ fn a_broker_that_starts_before_a_majority_erases_nothing_by_its_own_file() {
             let replica = harness.data.plane.partitions().remove(0);
             let retention = harness.data.plane.retention(replica.key, &replica.peek().settings);
             assert_eq!(retention.is_unconfirmed, expected, "{has_settings} {is_peer_fenced}");
+            assert_eq!(harness.data.leaders(TOPIC)[0].has_current_settings(), !has_settings);
         });
     }
 }
