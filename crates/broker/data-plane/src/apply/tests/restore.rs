@@ -12,8 +12,9 @@ use model::{LeaderEpoch, Offset, PartitionIndex, Timestamp, TopicId, TrashCause,
 use net::{Blocking, LatencyModel, WorkLatency};
 use private_rpc::diagnosis::TrashQuery;
 use record_schemas::metadata::{
-    ConfigRecord, MetadataRecord, PartitionChangeRecord, PartitionRecord, PartitionRestore,
-    RegisterBrokerRecord, RemoveTopicRecord, TopicDeletion, TopicOrigin, TopicRecord, TrashPurge,
+    ConfigRecord, ControllerFeature, MetadataRecord, PRIVATE_RECORDS_FEATURE, PartitionChangeRecord,
+    PartitionRecord, PartitionRestore, RegisterBrokerRecord, RegisterControllerRecord, RemoveTopicRecord,
+    TopicDeletion, TopicOrigin, TopicRecord, TrashPurge,
 };
 
 use crate::apply::restore::{in_place, persist_restored};
@@ -387,12 +388,20 @@ fn a_file_that_turns_the_trash_off_erases_no_entry_that_cannot_be_restored_yet()
 
 #[test]
 fn without_an_agreement_a_file_turns_the_trash_off_only_if_no_other_broker_has_one() {
-    for (registered_ms, expected) in [([0, -1], true), ([0, 0], false), ([-1, -1], false)] {
+    for (registered_ms, has_controller, expected) in
+        [([0, -1], false, true), ([0, 0], true, false), ([-1, -1], false, false), ([-1, -1], true, true)]
+    {
         run(async {
             let disk = disk();
             assert!(follower_with_deleted_record(&disk).await.data.stop().await);
             let mut harness = Harness::open_configured(&disk, "log.trash.retention.ms=0\n").await;
             let mut records = vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)];
+            if has_controller {
+                let feature =
+                    ControllerFeature { name: PRIVATE_RECORDS_FEATURE.to_owned(), ..Default::default() };
+                records
+                    .push(RegisterControllerRecord { features: vec![feature], ..Default::default() }.into());
+            }
             for (broker_id, trash_retention_ms) in (1..).zip(registered_ms) {
                 records.push(
                     RegisterBrokerRecord { broker_id, trash_retention_ms, ..Default::default() }.into(),
