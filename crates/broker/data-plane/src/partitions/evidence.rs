@@ -3,7 +3,7 @@
 use config::TimestampType;
 use log::{Log, LogError, RetentionLimits};
 use metadata::Image;
-use model::{LeaderEpoch, MetadataStatus, NodeId, Offset, TopicId, is_planted};
+use model::{LeaderEpoch, MetadataStatus, NodeId, Offset, Timestamp, TopicId, is_planted};
 use removal::{Disposal, Evidence, FollowerRules, Protection, RemoteCopy, Retention};
 
 use crate::partitions::partition::{Partition, PartitionKey};
@@ -34,6 +34,17 @@ impl PlaneState {
         let published = self.options.published.get().end_offset;
         self.options.broker.metadata_confirmed_at(published) > Some(plan.planned_at)
             || is_planted!(StaleMetadataDeletes)
+    }
+
+    /// Returns the time at which a controller last confirmed the metadata, or the present if none is reachable. No missed
+    /// config change can have saved the records that were due by then.
+    pub fn time_of_confirmation(&self) -> Timestamp {
+        let (now, published) =
+            (self.options.clock.agreed().presumed, self.options.published.get().end_offset);
+        let confirmed_at = self.options.broker.metadata_confirmed_at(published);
+        let current = confirmed_at.filter(|_| self.metadata_status(None) == MetadataStatus::Current);
+        let age_ms = current.map_or(0, |it| i64::try_from(it.elapsed().as_millis()).unwrap_or(i64::MAX));
+        Timestamp::new(now.get().saturating_sub(age_ms).max(0))
     }
 
     /// Returns the steps of [`Log::plan_retention`] that may run now, and leaves a plan for the others in `waiting`.
