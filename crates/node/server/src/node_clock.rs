@@ -180,10 +180,7 @@ impl NodeClock {
     fn update<T>(&self, change: impl FnOnce(&mut State, Reading) -> T) -> T {
         let mut state = self.state();
         let reading = read(self.machine.as_ref());
-        // A node that still waits for the time, as during a long startup, has none to lose.
-        if let Some(saved) = self.paused_since(reading.now).and_then(|it| state.tracker.saved(it)) {
-            state.tracker = TimeTracker::new(reading, Some(saved));
-            state.tracker.allow_stamps();
+        if self.paused_since(reading.now).is_some_and(|paused_at| state.tracker.resume(paused_at, reading)) {
             self.expires_from.store(reading.now.after(RESUME_WAIT).get(), Ordering::Relaxed);
         }
         let result = change(&mut state, reading);
@@ -277,7 +274,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_pause_counts_as_downtime() {
-        for (pause_s, doubted_s) in [(11, 0), (200_000, 200_000)] {
+        for (pause_s, doubted_s) in [(11, 0), (3_000, 3_000), (200_000, 200_000)] {
             let clock = clock(1);
             clock.stop_waiting();
             tokio::time::advance(Duration::from_secs(pause_s)).await;
@@ -285,7 +282,7 @@ mod tests {
             clock.stop_waiting();
             assert!(!clock.agreed().is_known());
             run_for(&[&clock], RESUME_WAIT).await;
-            let AgreedTime { confirmed, presumed, stamp } = clock.agreed();
+            let AgreedTime { confirmed, presumed, stamp } = clock.agreed_for(Duration::from_secs(60));
             assert_eq!((presumed, stamp), (clock.wall(), clock.wall()));
             assert_eq!(presumed.get() - confirmed.get(), doubted_s * 1_000);
         }

@@ -28,6 +28,8 @@ const RESPONSE_WAIT: Duration = Duration::from_secs(600);
 const DOUBT_PERIOD: Duration = Duration::from_secs(24 * 3_600);
 /// The longest gap after the saved time that is accepted as downtime. A longer one is treated as a jump.
 pub(super) const DOWNTIME_MAX_MS: i64 = 3_600_000;
+/// The longest pause of a node without other clocks that is not a step.
+const STEPLESS_PAUSE_MAX_MS: i64 = 60_000;
 /// The change of the reference time after which it is saved again. It is far below the accepted downtime.
 const SAVE_INTERVAL_MS: u64 = 300_000;
 /// The correction per tick for the drift between the two clocks of a machine.
@@ -109,6 +111,21 @@ impl TimeTracker {
         }
         tracker.tick(reading);
         tracker
+    }
+
+    /// Continues as after a restart of a node that stopped at `paused_at`. Returns false if the node still waits for the time,
+    /// as during a long startup.
+    pub(super) fn resume(&mut self, paused_at: Millis, reading: Reading) -> bool {
+        let Some(saved) = self.saved(paused_at) else { return false };
+        let (time, lacks_other_clocks) = (saved.time, saved.may_be_behind);
+        *self = Self::new(reading, Some(saved));
+        self.allow_stamps();
+        // Only other clocks can show that the accepted downtime was no jump.
+        let size_ms = self.reference.offset - offset_of(time, reading.now);
+        if lacks_other_clocks && size_ms > STEPLESS_PAUSE_MAX_MS {
+            self.steps.record(Jump { size_ms, age: Duration::ZERO }, reading.now);
+        }
+        true
     }
 
     pub(super) fn reference(&self) -> Reference {
