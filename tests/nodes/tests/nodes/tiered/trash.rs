@@ -6,7 +6,7 @@ use std::time::Duration;
 use disk::{Disk, read_file, write_atomically};
 use private_rpc::diagnosis::TrashQuery;
 use private_rpc::operations::{PurgeTrash, RestoreRecords, RestoreTopic};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::faulty::{self, Fault, RETRIES, objects, remove_all, stalls};
 use super::{CONFIGS, EARLIEST, TIERED, read, start_tiered, wait_for_local_start, write};
@@ -389,6 +389,26 @@ fn an_incomplete_listing_postpones_the_clearing_of_a_folder() {
         sleep(RETRIES).await;
         assert!(objects(&cluster, ".segment").is_empty());
         cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_leader_that_briefly_misses_a_raised_retention_expires_no_remote_segment() {
+    run(async {
+        let configs =
+            [&CONFIGS[..], &[("message.timestamp.type", "LogAppendTime"), ("retention.ms", "60000")]];
+        let (cluster, _, controller, _) = faulty::start(&configs.concat()).await;
+        let (client, due) = (cluster.client(2).await, Instant::now() + Duration::from_secs(60));
+        write(&client, 0..30).await;
+        wait_for_local_start(&client, 20).await;
+        sleep_until(due - SETTLE).await;
+        cluster.network.partition(&cluster.host(1), &cluster.host(2));
+        configure(&controller, 2, "t", "retention.ms", "-1").await;
+        sleep_until(due + 2 * SETTLE).await;
+        cluster.network.heal_partition(&cluster.host(1), &cluster.host(2));
+        sleep(Duration::from_secs(20)).await;
+        assert_eq!(trash::describe(&controller).await, Vec::<String>::new());
+        assert_eq!(trash::describe(&client).await, Vec::<String>::new());
     });
 }
 
