@@ -3,7 +3,7 @@
 use config::TimestampType;
 use log::{Log, LogError, RetentionLimits};
 use metadata::Image;
-use model::{LeaderEpoch, MetadataStatus, NodeId, Offset, Timestamp, TopicId, is_planted};
+use model::{LeaderEpoch, MetadataStatus, NodeId, Offset, Timestamp, TopicId, TrashCause, is_planted};
 use removal::{Disposal, Evidence, FollowerRules, Protection, RemoteCopy, Retention};
 
 use crate::partitions::partition::{Partition, PartitionKey};
@@ -60,9 +60,10 @@ impl PlaneState {
         let confirmed = earlier.filter(|(plan, _)| self.is_confirmed(plan));
         let evidence = self.retention_evidence(key.0, retention);
         let mut steps = log.plan_retention(retention, &evidence, high_watermark)?;
-        // Only the first step can erase records, and only by current metadata.
-        let (Some(&(due, Disposal::Erase(_))), MetadataStatus::Current) = (steps.first(), evidence.metadata)
-        else {
+        // Only the first step can be ordinary, and only by current metadata. In a tiered topic, it is an unreported entry.
+        let first =
+            steps.first().filter(|(_, it)| it.reason().is_none_or(|it| it.cause == TrashCause::Expired));
+        let (Some(&(due, _)), MetadataStatus::Current) = (first, evidence.metadata) else {
             return Ok(steps);
         };
         self.waiting_retention().insert(key);

@@ -407,8 +407,8 @@ fn a_leader_that_briefly_misses_a_raised_retention_expires_no_remote_segment() {
         sleep_until(due + 2 * SETTLE).await;
         cluster.network.heal_partition(&cluster.host(1), &cluster.host(2));
         sleep(Duration::from_secs(20)).await;
-        assert_eq!(trash::describe(&controller).await, Vec::<String>::new());
-        assert_eq!(trash::describe(&client).await, Vec::<String>::new());
+        let (node, id) = leader(&controller, "t").await;
+        read(&cluster.client(node).await, id, 0, 30).await;
     });
 }
 
