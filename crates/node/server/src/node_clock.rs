@@ -328,6 +328,21 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_short_downtime_counts_as_age_only_once_the_cluster_confirms_it() {
+        let (downtime, no_peers) = (Duration::from_secs(3_000), BTreeSet::new());
+        let (controller, broker) = (clock(1), clock(2));
+        assert!(broker.handle_response(&controller.handle_request(&broker.request(0), Some(&no_peers))));
+        let saved = broker.tick();
+        run_for(&[&controller], downtime).await;
+        let broker = NodeClock::new(broker.node, broker.machine.clone(), saved);
+        let skipped_ms = || broker.wall().get().abs_diff(broker.agreed_for(downtime).confirmed.get());
+        broker.stop_waiting();
+        assert_eq!(Duration::from_millis(skipped_ms()), downtime);
+        assert!(broker.handle_response(&controller.handle_request(&broker.request(0), Some(&no_peers))));
+        assert_eq!(skipped_ms(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn extreme_values_confirm_no_later_time() {
         let clock = clock(1);
         for time in [i64::MIN, i64::MAX] {

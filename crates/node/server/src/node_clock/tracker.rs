@@ -28,8 +28,8 @@ const RESPONSE_WAIT: Duration = Duration::from_secs(600);
 const DOUBT_PERIOD: Duration = Duration::from_secs(24 * 3_600);
 /// The longest gap after the saved time that is accepted as downtime. A longer one is treated as a jump.
 pub(super) const DOWNTIME_MAX_MS: i64 = 3_600_000;
-/// The longest pause of a node without other clocks that is not a step.
-const STEPLESS_PAUSE_MAX_MS: i64 = 60_000;
+/// The longest pause, or downtime of a member of a cluster, that counts as age although no other clocks confirm it.
+const UNCONFIRMED_GAP_MAX_MS: i64 = 60_000;
 /// The change of the reference time after which it is saved again. It is far below the accepted downtime.
 const SAVE_INTERVAL_MS: u64 = 300_000;
 /// The correction per tick for the drift between the two clocks of a machine.
@@ -59,6 +59,8 @@ pub(super) struct TimeTracker {
     lacks_downtime: bool,
     /// Whether the saved time was the cluster's, and no other clocks have set the reference since.
     resumes_cluster_time: bool,
+    /// The downtime that the reference includes by the word of the node's own clock.
+    assumed_downtime_ms: i64,
     /// Whether the node has seen enough other clocks, or has stopped waiting for them.
     may_stamp: bool,
     /// The lowest offset by which the node may have stamped data since the cluster last confirmed its time.
@@ -94,6 +96,7 @@ impl TimeTracker {
             undecided_since: None,
             lacks_downtime: saved.is_some(),
             resumes_cluster_time: saved.as_ref().is_some_and(|it| !it.may_be_behind),
+            assumed_downtime_ms: 0,
             may_stamp: false,
             stamp_offset: None,
             uptime_offset: offset_of(uptime, reading.now),
@@ -117,12 +120,12 @@ impl TimeTracker {
     /// as during a long startup.
     pub(super) fn resume(&mut self, paused_at: Millis, reading: Reading) -> bool {
         let Some(saved) = self.saved(paused_at) else { return false };
-        let (time, lacks_other_clocks) = (saved.time, saved.may_be_behind);
+        let lacks_other_clocks = saved.may_be_behind;
         *self = Self::new(reading, Some(saved));
         self.allow_stamps();
         // Only other clocks can show that the accepted downtime was no jump.
-        let size_ms = self.reference.offset - offset_of(time, reading.now);
-        if lacks_other_clocks && size_ms > STEPLESS_PAUSE_MAX_MS {
+        let size_ms = self.assumed_downtime_ms;
+        if lacks_other_clocks && size_ms > UNCONFIRMED_GAP_MAX_MS {
             self.steps.record(Jump { size_ms, age: Duration::ZERO }, reading.now);
         }
         true
@@ -155,9 +158,15 @@ impl TimeTracker {
         if self.lacks_downtime { skew.min(0) } else { skew }
     }
 
-    /// Returns the total size of the steps in the last `period` of running time.
+    /// Returns the total size of the steps in the last `period` of running time, and of a downtime that the cluster has yet to confirm.
     pub(super) fn skipped_ms(&self, period: Duration, now: Millis) -> i64 {
-        self.steps.at(now).filter(|it| it.age < period).map(|it| it.size_ms).fold(0, i64::saturating_add)
+        let is_unconfirmed = self.resumes_cluster_time && self.assumed_downtime_ms > UNCONFIRMED_GAP_MAX_MS;
+        let downtime_ms = if is_unconfirmed { self.assumed_downtime_ms } else { 0 };
+        self.steps
+            .at(now)
+            .filter(|it| it.age < period)
+            .map(|it| it.size_ms)
+            .fold(downtime_ms, i64::saturating_add)
     }
 
     pub(super) fn saved(&self, now: Millis) -> Option<SavedTime> {
@@ -221,6 +230,7 @@ impl TimeTracker {
         let difference = reading.offset() - self.reference.offset;
         // This also applies after the start, because a machine may set its clock late.
         if self.lacks_downtime && (-TOLERANCE_MS..=DOWNTIME_MAX_MS).contains(&difference) {
+            self.assumed_downtime_ms = difference;
             self.shift(difference);
             return;
         }
