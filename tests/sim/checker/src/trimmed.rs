@@ -7,7 +7,8 @@
 //! - **early**: a leader reports a log start offset past a record that nothing could have removed: its
 //!   deletion was never requested, and it was not in remote storage when tiering was disabled.
 //! - **returned**: a leader reports a log start offset below a completed deletion, or below one that it
-//!   reported earlier.
+//!   reported earlier. A leader that took over after tiering was disabled may lower it once, because it keeps the remote
+//!   records that it finds when tiering is enabled again, unless it saw the request to delete them.
 //! - **hanging**: after the faults are healed, the log cannot be read to its end.
 //!
 //! A deposed leader that does not know it yet returns stale data. Responses are therefore compared by the
@@ -80,9 +81,8 @@ pub struct TrimmedHistory {
     /// Indexed by record number.
     writes: Vec<TrimmedWrite>,
     deletions: Vec<RecordedDeletion>,
-    /// The time of the first request to disable tiering.
-    tiering_disabled: Option<EventTime>,
-    disable_count: u64,
+    /// The times of the requests to disable tiering.
+    disables: Vec<EventTime>,
     reported_starts: Vec<ReportedStart>,
     passes: Vec<TrimmedPass>,
     /// The newest leader epoch seen on any node.
@@ -144,8 +144,7 @@ impl TrimmedHistory {
     /// Records a request to disable tiering, after which the records in remote storage may be deleted.
     pub fn record_disable(&mut self, at: Millis) {
         let now = self.moment(at);
-        self.tiering_disabled.get_or_insert(now);
-        self.disable_count += 1;
+        self.disables.push(now);
     }
 
     /// Records that a node leads the partition in `epoch`.
@@ -191,7 +190,10 @@ impl TrimmedHistory {
 
     /// Returns the numbers of acknowledged deletions and of requests to disable tiering.
     pub fn counts(&self) -> (u64, u64) {
-        (self.deletions.iter().filter(|deletion| deletion.done.is_some()).count() as u64, self.disable_count)
+        (
+            self.deletions.iter().filter(|deletion| deletion.done.is_some()).count() as u64,
+            self.disables.len() as u64,
+        )
     }
 
     /// Returns all violations.
@@ -265,7 +267,7 @@ impl TrimmedChecker<'_> {
     fn deletable_below(&self, report: &ReportedStart) -> Offset {
         let requested = self.history.deletions.iter().filter(|deletion| deletion.began < report.ended);
         let requested = requested.map(|deletion| deletion.below);
-        let is_off = self.history.tiering_disabled.is_some_and(|since| since < report.ended);
+        let is_off = self.history.disables.first().is_some_and(|since| *since < report.ended);
         let uploaded = self.history.uploaded.iter().filter(|(at, _)| is_off && *at <= report.ended.at());
         requested.chain(uploaded.map(|(_, end)| *end)).max().unwrap_or(Offset::ZERO)
     }
@@ -311,11 +313,17 @@ impl TrimmedChecker<'_> {
     /// Checks that the log start offset never decreases within a leader epoch.
     fn start_decreased(&self) -> Vec<String> {
         let mut violations = Vec::new();
-        let mut highest: BTreeMap<LeaderEpoch, ReportedStart> = BTreeMap::new();
+        // For each epoch: the highest report, and the end of the first one until the start has decreased.
+        let mut highest: BTreeMap<LeaderEpoch, (ReportedStart, Option<EventTime>)> = BTreeMap::new();
         for report in &self.history.reported_starts {
             let Some(epoch) = report.epoch else { continue };
-            let existing = highest.entry(epoch).or_insert(*report);
+            let (existing, first) = highest.entry(epoch).or_insert((*report, Some(report.ended)));
             if report.start < existing.start && existing.ended < report.began {
+                let disabled = self.history.disables.iter().rfind(|it| **it < report.ended);
+                if disabled.zip(first.take()).is_some_and(|(disabled, first)| *disabled < first) {
+                    *existing = *report;
+                    continue;
+                }
                 let (start, at, before) = (report.start, report.ended.at().get(), existing.start);
                 violations.push(format!(
                     "returned: at {at} ms the log starts at {start}, but it started at {before} earlier in \
@@ -411,6 +419,13 @@ mod tests {
         check("write 9; copied 6; begins 6 0", &["early"]);
         check("write 9; copied 6; off; begins 6 0", &[]);
         check("write 9; copied 6; off; begins 7 0", &["early"]);
+    }
+
+    #[test]
+    fn only_a_leader_that_took_over_after_tiering_was_disabled_may_find_remote_records() {
+        check("write 9; copied 6; off; begins 6 1; begins 2 1; begins 2 1", &[]);
+        check("write 9; copied 6; off; begins 6 1; begins 2 1; begins 1 1", &["returned"]);
+        check("write 9; copied 6; begins 0 1; off; begins 6 1; begins 2 1", &["returned"]);
     }
 
     #[test]
