@@ -338,6 +338,9 @@ mod tests {
         let skipped_ms = || broker.wall().get().abs_diff(broker.agreed_for(downtime).confirmed.get());
         broker.stop_waiting();
         assert_eq!(Duration::from_millis(skipped_ms()), downtime);
+        let restarted = NodeClock::new(broker.node, broker.machine.clone(), broker.tick());
+        restarted.stop_waiting();
+        assert_eq!(restarted.agreed_for(downtime), broker.agreed_for(downtime));
         assert!(broker.handle_response(&controller.handle_request(&broker.request(0), Some(&no_peers))));
         assert_eq!(skipped_ms(), 0);
     }

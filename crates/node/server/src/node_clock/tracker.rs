@@ -18,7 +18,7 @@ use model::{Millis, Timestamp};
 
 use super::reference::{Reading, Reference, TOLERANCE_MS, Trust, agree, offset_of, time_at};
 use super::samples::Median;
-use super::steps::{ClockSteps, Jump};
+use super::steps::{ClockSteps, Jump, STEPS_MAX};
 
 /// The time in which all running nodes reach a new active controller.
 const SAMPLES_WAIT: Duration = Duration::from_secs(10);
@@ -158,15 +158,19 @@ impl TimeTracker {
         if self.lacks_downtime { skew.min(0) } else { skew }
     }
 
-    /// Returns the total size of the steps in the last `period` of running time, and of a downtime that the cluster has yet to confirm.
+    /// Returns the total size of the steps in the last `period` of running time.
     pub(super) fn skipped_ms(&self, period: Duration, now: Millis) -> i64 {
+        self.steps_at(now).filter(|it| it.age < period).map(|it| it.size_ms).fold(0, i64::saturating_add)
+    }
+
+    /// Returns the steps. A downtime that the cluster has yet to confirm counts as one, and remains one after another restart.
+    fn steps_at(&self, now: Millis) -> impl Iterator<Item = Jump> {
         let is_unconfirmed = self.resumes_cluster_time && self.assumed_downtime_ms > UNCONFIRMED_GAP_MAX_MS;
-        let downtime_ms = if is_unconfirmed { self.assumed_downtime_ms } else { 0 };
-        self.steps
-            .at(now)
-            .filter(|it| it.age < period)
-            .map(|it| it.size_ms)
-            .fold(downtime_ms, i64::saturating_add)
+        let downtime = Jump { size_ms: self.assumed_downtime_ms, age: Duration::ZERO };
+        let downtime = is_unconfirmed.then_some(downtime);
+        // The file holds a limited number of steps.
+        let excess = (self.steps.at(now).count() + usize::from(is_unconfirmed)).saturating_sub(STEPS_MAX);
+        self.steps.at(now).chain(downtime).skip(excess)
     }
 
     pub(super) fn saved(&self, now: Millis) -> Option<SavedTime> {
@@ -175,7 +179,7 @@ impl TimeTracker {
             uptime_ms: self.uptime_ms(now),
             may_be_behind: self.reference.trust != Trust::Cluster,
             jump: self.jump,
-            steps: self.steps.at(now).collect(),
+            steps: self.steps_at(now).collect(),
         })
     }
 
