@@ -19,6 +19,7 @@ mod evict;
 mod load;
 mod logs;
 mod markers;
+mod parts;
 mod reader;
 pub mod remove;
 mod restore;
@@ -219,18 +220,23 @@ impl Trash {
 
     /// Erases an entry that is no longer listed. After an error, it is listed again.
     fn erase_taken(&self, entry: Entry) -> Option<Entry> {
-        // Counted first, so that a concurrent measurement never sees the free space rise before the count.
-        let bytes = i64::try_from(self.disk().reclaimable_bytes(&entry.path)).unwrap_or(0);
-        self.erased_bytes.fetch_add(bytes, Ordering::Relaxed);
-        match remove::entry(self.disk(), &entry.path, &self.context.log_dirs) {
+        let remove = || remove::entry(self.disk(), &entry.path, &self.context.log_dirs);
+        match self.count_erased(&entry.path, remove) {
             Ok(()) => Some(entry),
             Err(error) => {
                 tracing::warn!(path = %entry.path.display(), %error, "cannot erase a trash entry");
-                self.erased_bytes.fetch_sub(bytes, Ordering::Relaxed);
                 self.insert(entry);
                 None
             }
         }
+    }
+
+    /// Counts the disk space of `path` as erased, unless `remove` fails.
+    fn count_erased(&self, path: &Path, remove: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        // Counted first, so that a concurrent measurement never sees the free space rise before the count.
+        let bytes = i64::try_from(self.disk().reclaimable_bytes(path)).unwrap_or(0);
+        self.erased_bytes.fetch_add(bytes, Ordering::Relaxed);
+        remove().inspect_err(|_| _ = self.erased_bytes.fetch_sub(bytes, Ordering::Relaxed))
     }
 
     /// Returns an entry without records or files, or `None` if the trash is off.

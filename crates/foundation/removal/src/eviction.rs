@@ -6,6 +6,7 @@
 use model::{AgreedTime, Timestamp, TrashCause};
 
 use crate::proposal::Reason;
+use crate::retention::{RetentionLimits, as_confirmed, is_older};
 
 /// A class of trashed records. The first one is evicted first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,14 +47,19 @@ pub struct EvictionEvidence<'a> {
     pub time: AgreedTime,
 }
 
+impl EvictionRank {
+    /// Whether the records may exist nowhere else, although they have not expired in the ordinary way.
+    pub fn may_be_only_copy(self) -> bool {
+        self >= Self::Expired
+    }
+}
+
 impl EvictionEvidence<'_> {
-    /// Returns the rank of unclaimed `records`, and the confirmed time that orders them within it.
+    /// Returns the rank of unclaimed `records`, and the confirmed time that orders them within it. Of two removals, the later
+    /// one is the more likely to be undone.
     pub fn order(&self, records: TrashedRecords) -> (EvictionRank, Timestamp) {
-        let expiry = self.expiry(records);
-        let rank = self.rank(expiry.is_some_and(|it| it > self.time.confirmed || !self.time.is_known()));
-        // Of two commands, the later one is the more likely to be undone.
-        let expiry = expiry.filter(|_| rank != EvictionRank::Requested);
-        (rank, expiry.unwrap_or_else(|| as_confirmed(self.removed, self.time)))
+        let is_early = self.reason.kept_by.is_some_and(|limits| self.keeps(limits, records));
+        (self.rank(is_early), as_confirmed(self.removed, self.time))
     }
 
     fn rank(&self, is_early: bool) -> EvictionRank {
@@ -73,22 +79,12 @@ impl EvictionEvidence<'_> {
         }
     }
 
-    /// Returns the confirmed time until which [`Reason::kept_by`] keeps `records`, unless they exceed its size.
-    fn expiry(&self, records: TrashedRecords) -> Option<Timestamp> {
-        let limits =
-            self.reason.kept_by.filter(|it| it.bytes.is_none_or(|bytes| records.bytes_after < bytes))?;
-        let age_ms = limits.age.and_then(|age| i64::try_from(age.as_millis()).ok());
+    /// Whether `limits` would keep `records` at the confirmed time.
+    fn keeps(&self, limits: RetentionLimits, records: TrashedRecords) -> bool {
         let newest = as_confirmed(records.newest.unwrap_or(self.removed), self.time);
-        Some(Timestamp::new(age_ms.map_or(i64::MAX, |age| newest.get().saturating_add(age))))
+        limits.bytes.is_none_or(|bytes| records.bytes_after < bytes)
+            && limits.age.is_none_or(|age| !is_older(newest, self.time.confirmed, age))
     }
-}
-
-/// Converts a time in the past to the confirmed time, if it is closer to that of the clock that is ahead.
-fn as_confirmed(past: Timestamp, time: AgreedTime) -> Timestamp {
-    let skew_ms = time.stamp.get().saturating_sub(time.confirmed.get());
-    let is_by_later_clock = past.get().saturating_sub(time.confirmed.get()) > skew_ms / 2;
-    let converted = if is_by_later_clock { past.get().saturating_sub(skew_ms) } else { past.get() };
-    Timestamp::new(converted).min(time.confirmed)
 }
 
 #[cfg(test)]
@@ -103,7 +99,7 @@ mod tests {
     use crate::{Reason, RetentionLimits};
 
     /// The confirmed time is 1,000, and a clock is 8,000 ahead. The limits were 50 ms and 7 bytes.
-    fn order(cause: TrashCause, newest: Option<i64>, bytes_after: u64) -> (EvictionRank, i64) {
+    fn rank(cause: TrashCause, newest: Option<i64>, bytes_after: u64) -> EvictionRank {
         let [confirmed, ahead, removed] = [1_000, 9_000, 8_990].map(Timestamp::new);
         let limits = RetentionLimits { age: Some(Duration::from_millis(50)), bytes: Some(7) };
         let evidence = EvictionEvidence {
@@ -113,29 +109,25 @@ mod tests {
             time: AgreedTime { confirmed, presumed: ahead, stamp: ahead },
         };
         let (rank, time) = evidence.order(TrashedRecords { newest: newest.map(Timestamp::new), bytes_after });
-        (rank, time.get())
+        assert_eq!(time.get(), 990);
+        rank
     }
 
     #[test]
     fn records_in_doubt_expire_by_the_confirmed_time_whichever_clock_stamped_them() {
-        let orders =
-            [Some(900), Some(8_900), Some(1_010), Some(i64::MAX), None].map(|it| order(ClockInDoubt, it, 6));
-        assert_eq!(
-            orders,
-            [(Expired, 950), (Expired, 950), (Reported, 1_050), (Reported, 1_050), (Reported, 1_040)]
-        );
+        let ranks =
+            [Some(900), Some(8_900), Some(1_010), Some(i64::MAX), None].map(|it| rank(ClockInDoubt, it, 6));
+        assert_eq!(ranks, [Expired, Expired, Reported, Reported, Reported]);
     }
 
     #[test]
     fn records_give_way_first_once_either_earlier_limit_would_have_removed_them() {
-        for (cause, early) in [
-            (NodeConfigChanged, (Reported, 1_030)),
-            (RetentionChanged, (Requested, 990)),
-            (FollowedLeader, (Requested, 990)),
-        ] {
-            assert_eq!(order(cause, Some(980), 6), early);
-            assert_eq!(order(cause, Some(900), 6), (Expired, 950));
-            assert_eq!(order(cause, Some(980), 7), (Expired, 990));
+        for (cause, early) in
+            [(NodeConfigChanged, Reported), (RetentionChanged, Requested), (FollowedLeader, Requested)]
+        {
+            assert_eq!(rank(cause, Some(980), 6), early);
+            assert_eq!(rank(cause, Some(900), 6), Expired);
+            assert_eq!(rank(cause, Some(980), 7), Expired);
         }
     }
 }

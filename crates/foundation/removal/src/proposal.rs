@@ -91,6 +91,9 @@ pub struct Retention {
     pub leaves_gap: bool,
     /// Whether this broker uploads inactive segments at once, and has the disk space to wait for that.
     pub uploads_promptly: bool,
+    /// Whether records stay that may have expired only by a clock that is ahead. Compaction and DeleteRecords do not limit
+    /// the trash, so a log that grows again would evict them from a small disk.
+    pub waits_for_clock: bool,
 }
 
 /// The laxer settings under which the older records of a partition were written. If only the current settings remove
@@ -271,6 +274,11 @@ impl Reason {
     #[must_use]
     pub fn kept_by(self, limits: RetentionLimits) -> Self {
         Self { kept_by: Some(limits), ..self }
+    }
+
+    /// Whether a clock or a config removed the records early, and so may have removed those of other logs too.
+    pub fn is_shared_by_logs(&self) -> bool {
+        self.kept_by.is_some() && self.cause != TrashCause::FollowedLeader
     }
 
     /// Adds the retention limits that removed the records.

@@ -192,6 +192,14 @@ fn tolerance_ms(age: Duration) -> i64 {
     resolution_ms(age).clamp(TOLERANCE_MS_MIN, TOLERANCE_MS_MAX).min(millis(age) / 2)
 }
 
+/// Converts a time in the past to the confirmed time, if it is closer to that of the clock that is ahead.
+pub(crate) fn as_confirmed(past: Timestamp, time: AgreedTime) -> Timestamp {
+    let skew_ms = time.stamp.get().saturating_sub(time.confirmed.get());
+    let is_by_later_clock = past.get().saturating_sub(time.confirmed.get()) > skew_ms / 2;
+    let converted = if is_by_later_clock { past.get().saturating_sub(skew_ms) } else { past.get() };
+    Timestamp::new(converted).min(time.confirmed)
+}
+
 /// Whether more than `age` has passed between `time` and `now`.
 pub fn is_older(time: Timestamp, now: Timestamp, age: Duration) -> bool {
     elapsed_ms(time, now) > millis(age)

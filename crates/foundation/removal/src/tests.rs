@@ -247,6 +247,20 @@ fn records_that_arrive_while_a_clock_is_ahead_stay_for_their_retention() {
 }
 
 #[test]
+fn records_can_wait_until_they_are_old_by_the_clock_that_stamped_them() {
+    let ahead = ago(-99 * HOUR);
+    let evidence =
+        Evidence { time: AgreedTime { confirmed: ago(0), presumed: ahead, stamp: ahead }, ..SOUND };
+    let stays = |age_ms, bytes| {
+        let retention = &Retention { waits_for_clock: true, ..retention(Some(HOUR), bytes) };
+        decide(Proposal::Retention { records: aged(age_ms), retention }, &evidence).disposal().is_err()
+    };
+    let ages = [HOUR / 2, 2 * HOUR, HOUR / 2 - 99 * HOUR, 2 * HOUR - 99 * HOUR];
+    assert_eq!(ages.map(|it| stays(it, None)), [true, false, true, false]);
+    assert!(!stays(HOUR / 2, Some(5_000)));
+}
+
+#[test]
 fn a_clock_that_was_set_back_does_not_date_records_without_timestamps() {
     let time = AgreedTime { stamp: ago(0), ..AgreedTime::exact(ago(9 * HOUR)) };
     assert_eq!(Arrivals::default().needed(None, time, AGE), Some(ago(0)));

@@ -268,6 +268,62 @@ async fn check_beside_a_busy_topic(
     cluster.stop_all().await;
 }
 
+/// Starts a node with 30 batches in `orders` and 45 in `busy`, on a disk that holds 25 more.
+async fn start_without_space_for_copies(busy: &[(&str, &str)]) -> (Cluster, Client) {
+    let config = format!("{WITH_RESERVE}log.retention.check.interval.ms=1000\n").leak();
+    let cluster = Cluster::start_configured(1, 1, config).await;
+    let client = cluster.client(1).await;
+    for (name, configs, batches) in [("orders", &SMALL[..], 30), ("busy", &[&SMALL, busy].concat(), 45)] {
+        create(&client, name, 1, 1, configs).await;
+        leader(&client, name).await;
+        for _ in 0..batches {
+            produce(&client, name, -1, large("x")).await.expect("the disk has space");
+        }
+    }
+    set_free_space(&cluster, 1, 2 * RESERVE + 250_000).await;
+    (cluster, client)
+}
+
+#[test]
+fn a_wrong_clock_removes_no_records_that_a_regrown_log_would_evict() {
+    run(async {
+        let (mut cluster, client) = start_without_space_for_copies(&[]).await;
+        cluster.set_clock_error(1, 8 * 24 * 3_600_000);
+        for offset in 45..145 {
+            assert_eq!(produce(&client, "busy", -1, large("y")).await, Ok(offset));
+            delete_records(&client, "busy", offset - 44, 5_000).await;
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        assert_eq!(offset_at(&client, "orders", EARLIEST).await, 0);
+        assert_eq!(offset_at(&client, "busy", EARLIEST).await, 100);
+        // Retention still frees a disk that would be full by either clock.
+        produce_with_retries(&client, "busy").await;
+        set_free_space(&cluster, 1, 0).await;
+        set_free_space(&cluster, 1, RESERVE / 2).await;
+        produce_with_retries(&client, "busy").await;
+        assert_eq!(offset_at(&client, "orders", EARLIEST).await, 30);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn the_largest_log_gives_way_first_among_those_that_one_change_has_emptied() {
+    run(async {
+        let (cluster, client) = start_without_space_for_copies(&[]).await;
+        configure(&client, 4, "", "log.retention.ms", "2000").await;
+        // The earlier retention limits `busy` no more than it would a compacted topic.
+        for offset in 45..145 {
+            assert_eq!(produce(&client, "busy", -1, large("y")).await, Ok(offset));
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        let entries = trash::entries(&client).await;
+        let start = |name| entries.iter().filter(|it| it.topic == name).map(|it| it.start_offset).min();
+        assert_eq!(start("orders"), Some(0));
+        assert!(start("busy") > Some(45), "{entries:?}");
+        cluster.stop_all().await;
+    });
+}
+
 #[test]
 fn a_reported_entry_is_evicted_last_and_evictions_are_reported() {
     run(async {

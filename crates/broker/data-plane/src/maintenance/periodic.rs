@@ -3,7 +3,7 @@
 //! One task serves all partitions, and sleeps until the next job is due. Jobs run one at a time, with disk
 //! work on blocking threads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +12,8 @@ use config::uniform::RETENTION_CHECK_KEY;
 use log::checkpoint::{HIGH_WATERMARK, LOG_START, PER_LOG_CHECKPOINTS, RECOVERY_POINT};
 use log::deletion_hold::DeletionKind;
 use log::{Log, LogError, RetentionLimits};
-use model::{MetadataStatus, Millis, Offset};
+use model::{AgreedTime, MetadataStatus, Millis, Offset};
+use removal::Retention;
 use replica::LeaderInput;
 
 use crate::maintenance::cleaner::size_limit;
@@ -223,12 +224,34 @@ async fn apply_retention_to_each(plane: &Arc<PlaneState>, partitions: Vec<Arc<Pa
     let work = move || {
         let time = plane.options.clock.agreed();
         // Every removal would wait, and the cause may be a disk that hangs.
-        let is_stale = |topic| plane.metadata_status(Some(topic)) == MetadataStatus::Stale;
-        for partition in partitions.into_iter().filter(|it| !is_stale(it.key.0)) {
-            apply_retention_to(&plane, &partition, time);
+        let is_current = |it: &Arc<Partition>| plane.metadata_status(Some(it.key.0)) != MetadataStatus::Stale;
+        let waiting_dirs =
+            dirs_that_wait_for_clock(&plane, plane.partitions().into_iter().filter(is_current), time);
+        for partition in partitions.into_iter().filter(is_current) {
+            apply_retention_to(&plane, &partition, time, &waiting_dirs);
         }
     };
     blocking.run(work).await;
+}
+
+/// Returns the directories for [`Retention::waits_for_clock`], by the size of the logs of `partitions`.
+fn dirs_that_wait_for_clock(
+    plane: &PlaneState,
+    partitions: impl Iterator<Item = Arc<Partition>>,
+    time: AgreedTime,
+) -> BTreeSet<usize> {
+    // The other clocks show that the time has passed, and one that is behind must not delay retention.
+    if plane.options.clock.wall().get() < time.presumed.get() - AgreedTime::TOLERANCE_MS {
+        return BTreeSet::new();
+    }
+    let mut sizes = vec![0; plane.dirs.all.len()];
+    for partition in partitions {
+        let state = partition.peek();
+        if let Some(log) = &state.log {
+            sizes[state.dir] += log.size_bytes();
+        }
+    }
+    plane.dirs.without_space_for_copies(&sizes)
 }
 
 fn pause_remote_retention(plane: &PlaneState, is_paused: bool) {
@@ -237,7 +260,12 @@ fn pause_remote_retention(plane: &PlaneState, is_paused: bool) {
     }
 }
 
-fn apply_retention_to(plane: &PlaneState, partition: &Partition, time: model::AgreedTime) {
+fn apply_retention_to(
+    plane: &PlaneState,
+    partition: &Partition,
+    time: AgreedTime,
+    waiting_dirs: &BTreeSet<usize>,
+) {
     let metadata = plane.options.published.get();
     let mut state = partition.write();
     report_held_retention(&mut state, time.presumed);
@@ -251,7 +279,8 @@ fn apply_retention_to(plane: &PlaneState, partition: &Partition, time: model::Ag
         tracing::warn!(partition = %partition.name, "retention is paused, because the topic has lost remote.storage.enable; run `kastle doctor`");
         Ok(0)
     } else {
-        apply_untiered_retention(plane, partition.key, &mut state)
+        let waits_for_clock = waiting_dirs.contains(&state.dir);
+        apply_untiered_retention(plane, partition.key, &mut state, waits_for_clock)
     };
     // The plan is left over if retention no longer applies, as after a leader change.
     state.retention_plan.take_if(|plan| Some(*plan) == ready);
@@ -301,6 +330,7 @@ fn apply_untiered_retention(
     plane: &PlaneState,
     key: PartitionKey,
     state: &mut PartitionState,
+    waits_for_clock: bool,
 ) -> Result<usize, LogError> {
     let is_paused = plane.dirs.space.level(state.dir) == SpaceLevel::Critical;
     let applies = (state.as_leader().is_ok() || is_paused) && !state.settings.follows_source_start();
@@ -310,7 +340,7 @@ fn apply_untiered_retention(
     {
         plane.trash.history.observe_codec(key.0, codec);
     }
-    let mut retention = plane.retention(key, &state.settings);
+    let mut retention = Retention { waits_for_clock, ..plane.retention(key, &state.settings) };
     if !applies || retention.limits == RetentionLimits::default() {
         return Ok(0);
     }

@@ -137,6 +137,12 @@ impl DiskSpace {
         free.saturating_sub(self.min_free(&self.dirs[dir]).min(limit))
     }
 
+    /// Returns the free space of `dir` above its eviction threshold, by the last measurement.
+    pub fn spare_bytes(&self, dir: usize) -> u64 {
+        let dir = &self.dirs[dir];
+        u64::try_from(dir.free()).unwrap_or(0).saturating_sub(self.min_free(dir))
+    }
+
     fn min_free(&self, dir: &DirSpace) -> u64 {
         let reserve = self.plausible_reserve(dir);
         let min_free = match self.trash_min_free.load(Ordering::Relaxed) {

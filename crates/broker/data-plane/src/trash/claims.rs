@@ -42,9 +42,9 @@ impl BrokerTrash {
             true => self.eviction_order(it, records),
             false => (EvictionRank::Claimed, it.time),
         };
-        let shortage_for = |rank| match rank {
+        let shortage_for = |rank: EvictionRank| match rank {
             EvictionRank::Claimed => 0,
-            _ if may_be_incomplete && rank >= EvictionRank::Expired => shortage.essential,
+            _ if may_be_incomplete && rank.may_be_only_copy() => shortage.essential,
             _ => shortage.total,
         };
         Trash::evict(dirs, shortage_for, order)

@@ -53,7 +53,7 @@ impl BrokerTrash {
     pub fn note_evicted(&self, evicted: &[Entry]) {
         let (now, mut noted) = (self.clock.now(), Evictions::new());
         for entry in evicted {
-            if self.eviction_order(entry, TrashedRecords::default()).0 >= EvictionRank::Expired {
+            if self.eviction_order(entry, TrashedRecords::default()).0.may_be_only_copy() {
                 noted.insert((entry.partition.clone(), self.is_reported(entry)), now);
             }
         }

@@ -378,9 +378,13 @@ impl Log {
     ) -> Result<(ProducerStateManager, BTreeMap<i64, bool>), LogError> {
         let (producers, mut commits) = (self.replay_producers(offset)?, BTreeMap::new());
         let is_open = |id| producers.states().any(|it| it.id.get() == id && it.transaction_start.is_some());
-        for index in self.segment_range(&(offset..self.end_offset)) {
+        let is_complete = |commits: &BTreeMap<_, _>| commits.len() == producers.open_transaction_count();
+        let mut indexes = self.segment_range(&(offset..self.end_offset));
+        while !is_complete(&commits)
+            && let Some(index) = indexes.next()
+        {
             let mut cursor = self.cursor_from(index, |it| it.floor_by_offset(offset))?;
-            while commits.len() < producers.open_transaction_count()
+            while !is_complete(&commits)
                 && let Some(batch) = cursor.next().map_err(|it| self.scan_error(&self.segments[index], it))?
             {
                 let header = &batch.header;
@@ -390,9 +394,6 @@ impl Log {
                 {
                     commits.entry(header.producer_id).or_insert(marker.commit);
                 }
-            }
-            if commits.len() == producers.open_transaction_count() {
-                break;
             }
         }
         Ok((producers, commits))

@@ -462,13 +462,18 @@ fn link_files(
     to: &Path,
     link: impl Fn(&Path, &Path) -> io::Result<()>,
 ) -> io::Result<()> {
-    for suffix in SEGMENT_SUFFIXES.into_iter().chain([SNAPSHOT_SUFFIX]).rev() {
+    for suffix in segment_file_suffixes().rev() {
         let name = file_name(base, suffix);
         if disk.exists(&dir.join(&name))? {
             link(&dir.join(&name), &to.join(&name))?;
         }
     }
     Ok(())
+}
+
+/// Returns the suffixes of the files that an entry has for each segment, `.log` first.
+pub(super) fn segment_file_suffixes() -> impl DoubleEndedIterator<Item = &'static str> {
+    SEGMENT_SUFFIXES.into_iter().chain([SNAPSHOT_SUFFIX])
 }
 
 pub(super) fn log_entry(entry: &Entry) {

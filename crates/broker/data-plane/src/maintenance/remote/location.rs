@@ -75,7 +75,7 @@ pub enum LocationError {
         broker_list(.0)
     )]
     NotShared(Vec<NodeId>),
-    /// Another running process has this broker's ID.
+    /// A running broker that this cluster has not registered uses the same location.
     #[error(
         "this cluster and a copy of it, such as a restored backup, use the same remote storage; this broker neither \
          uploads nor deletes segments. Stop the copy, or give it a copy of the storage. Restart this broker if the error remains"

@@ -144,8 +144,12 @@ fn evaluate(state: &PresenceState, peers: &[Participant], now: Instant) -> Shari
 
 /// Removes the objects of this process when it stops, so that its successor need not rule out a copy.
 pub async fn withdraw(plane: &PlaneState, remote_logs: &RemoteLogManager) -> io::Result<()> {
-    let brokers = participants(&plane.options.published.get().image, plane.options.node);
-    let Some(own) = brokers.iter().find(|it| it.id == plane.options.node) else { return Ok(()) };
+    let (metadata, node) = (plane.options.published.get(), plane.options.node);
+    // A broker that was replaced must not remove the objects of its successor.
+    let is_registered =
+        metadata.image.broker(node).is_some_and(|it| Some(it.epoch) == plane.options.broker.get().epoch);
+    let brokers = participants(&metadata.image, node);
+    let Some(own) = brokers.iter().find(|it| it.id == node && is_registered) else { return Ok(()) };
     let names = remote_logs.store.list(&remote_logs.presence_folder()).await?;
     for name in names.iter().filter(|it| it.starts_with(&own.prefix())) {
         remote_logs.remove_presence(name).await?;
@@ -262,7 +266,7 @@ impl PresenceExchange {
             }
             state.own_object.clone()
         };
-        let is_unbound = location.is_none();
+        let detects_copies = location.is_some();
         let location = location.filter(|_| !copies::yields(&remote_logs.presence())).unwrap_or_default();
         let current = own.object(self.generation, &view, &location);
         let is_written =
@@ -277,7 +281,7 @@ impl PresenceExchange {
         }
         // Other incarnations are removed only once, even after a reset. An isolated predecessor or a cluster with the same
         // ID may use the folder too, and each removal resets its exchange.
-        let may_clean = is_unbound || remote_logs.presence().ownership == Ownership::Established;
+        let may_clean = !detects_copies || remote_logs.presence().ownership == Ownership::Established;
         let is_first = may_clean && self.cleaned_by.replace(own.incarnation) != incarnation;
         let is_outdated = |it: &ObjectName<'_>| match it.broker == node {
             true => is_first || it.incarnation == own.incarnation,
@@ -310,7 +314,7 @@ impl PresenceExchange {
         // A process of another cluster counts too, so that a starting copy gets a response.
         let generations = names.iter().filter_map(|it| ObjectName::parse(it)).map(|it| it.generation);
         let last = generations.fold(self.generation, u64::max);
-        // At startup the metadata may have this broker's previous incarnation, which existing objects confirm.
+        // Existing objects do not show that a peer has seen this process.
         let is_due =
             self.joined_at.is_none_or(|at| last == self.generation && at.elapsed() >= RENEWAL_INTERVAL);
         if is_due || last > self.generation {

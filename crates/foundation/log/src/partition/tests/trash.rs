@@ -311,6 +311,19 @@ fn eviction_erases_only_the_first_segments_of_an_entry_and_the_others_return() {
 }
 
 #[test]
+fn segments_that_cannot_be_erased_stay_listed_and_do_not_count_as_freed() {
+    let disk = write_log(|_| ());
+    let (mut log, trash) = open_at(&disk, 0).expect("no fault");
+    log.delete_segments_below(Offset::new(4), &because(TrashCause::RecordsDeleted)).expect("no fault");
+    disk.set_read_only(true);
+    assert_eq!((evict(&trash, 1), trash.take_erased_bytes()), (Vec::new(), 0));
+    assert_eq!(describe(&trash), ["records-deleted 0..4 276"]);
+    disk.set_read_only(false);
+    assert_eq!(evict(&trash, 1).len(), 1);
+    assert_eq!(describe(&trash), ["records-deleted 2..4 138"]);
+}
+
+#[test]
 fn an_entry_with_the_records_of_an_earlier_one_is_not_evicted_before_it() {
     for (deleted, evicted) in [(1, TrashCause::RecordsDeleted), (2, TrashCause::Expired)] {
         let (mut log, trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
