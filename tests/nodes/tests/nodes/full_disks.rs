@@ -229,7 +229,7 @@ fn a_busy_topic_does_not_evict_records_that_only_a_mistyped_default_has_expired(
     }
 }
 
-/// Writes 300 batches to a topic with `limit`, on a disk that holds 100. From batch `fault_start` on, a fault expires the
+/// Writes 300 batches to a topic with `limit`, on a disk that holds 100 once the fault has begun. From batch `fault_start` on, a fault expires the
 /// records of another topic, which are then restored.
 async fn check_beside_a_busy_topic(
     limit: &[(&str, &str)],
@@ -246,10 +246,13 @@ async fn check_beside_a_busy_topic(
     for _ in 0..30 {
         produce(&client, "orders", -1, large("x")).await.expect("the disk has space");
     }
-    set_free_space(&cluster, 1, 1_200_000).await;
+    let capacity = cluster.disk(1).used_bytes() + 1_200_000;
     for offset in 0..300 {
         if offset == fault_start {
             set_fault(&mut cluster, true).await;
+            // On a small disk, a wrong clock would remove no records.
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            cluster.disk(1).set_capacity(Some(capacity));
         }
         assert_eq!(produce(&client, "busy", -1, large("y")).await, Ok(offset), "{limit:?}");
         if limit == BY_DELETE_RECORDS && offset % 10 == 0 {
@@ -297,10 +300,9 @@ fn a_wrong_clock_removes_no_records_that_a_regrown_log_would_evict() {
         assert_eq!(offset_at(&client, "orders", EARLIEST).await, 0);
         assert_eq!(offset_at(&client, "busy", EARLIEST).await, 100);
         // Retention still frees a disk that would be full by either clock.
-        produce_with_retries(&client, "busy").await;
-        set_free_space(&cluster, 1, 0).await;
-        set_free_space(&cluster, 1, RESERVE / 2).await;
-        produce_with_retries(&client, "busy").await;
+        for _ in 0..100 {
+            produce_with_retries(&client, "busy").await;
+        }
         assert_eq!(offset_at(&client, "orders", EARLIEST).await, 30);
         cluster.stop_all().await;
     });
