@@ -27,6 +27,7 @@ use apply_plan::balancer::IncomingMoves;
 use apply_plan::step::{self, Action, LocalState, ReplicaPresence, StepPlan};
 use apply_plan::{BrokerView, ZooKeeperMode, placement};
 use cluster_link::{MetadataUpdate, VersionedImage};
+use log::Log;
 use metadata::{Image, MetadataDelta};
 use model::TopicPartition;
 
@@ -107,20 +108,27 @@ impl MetadataApplier {
 
     /// Returns a log loaded at startup whose records are from a leader epoch that its offline partition has not reached.
     ///
-    /// If that is true of a single batch on this broker, and no other file has its epoch, it is recorded as damage instead.
+    /// If no log confirms such an epoch, their batches are recorded as damage instead.
     pub fn log_ahead_of(&mut self, image: &Image) -> Option<PathBuf> {
-        let mut ahead = self.loaded.iter_mut().filter_map(|(name, loaded)| {
+        let is_ahead = |key, log: &Log| {
+            log.last_fetched_epoch().is_some_and(|it| placement::is_ahead_of(image, key, it))
+        };
+        let logs = self.loaded.iter_mut().filter_map(|(name, loaded)| {
             let log = loaded.log.as_mut().ok()?;
-            let key = (log.topic_id()?, name.partition);
-            placement::is_ahead_of(image, key, log.last_fetched_epoch()?).then_some((key, log))
+            Some(((log.topic_id()?, name.partition), log))
         });
-        let (key, log) = ahead.next()?;
-        if ahead.next().is_none()
-            && let Err(error) = log.reject_latest_epoch()
-        {
-            tracing::error!(dir = %log.dir().display(), %error, "cannot record a corrupt leader epoch as damage");
+        let mut ahead: Vec<_> = logs.filter(|(key, log)| is_ahead(*key, log)).collect();
+        for (_, log) in &mut ahead {
+            if log.confirms_latest_epoch().unwrap_or(true) {
+                return Some(log.dir().to_owned());
+            }
         }
-        placement::is_ahead_of(image, key, log.last_fetched_epoch()?).then(|| log.dir().to_owned())
+        for (_, log) in &mut ahead {
+            if let Err(error) = log.reject_latest_epoch() {
+                tracing::error!(dir = %log.dir().display(), %error, "cannot record a corrupt leader epoch as damage");
+            }
+        }
+        ahead.into_iter().find(|(key, log)| is_ahead(*key, log)).map(|(_, log)| log.dir().to_owned())
     }
 
     /// Applies one step. Its disk work is complete on return if it fits one round.

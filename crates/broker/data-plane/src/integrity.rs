@@ -21,6 +21,7 @@ pub mod monitor;
 pub mod moves;
 pub mod peer_fetch;
 pub mod requested;
+mod samples;
 pub mod scrub;
 mod segments;
 

@@ -72,7 +72,11 @@ pub(super) async fn examine(
     let Some((first, others)) = intact.split_first_mut() else { return };
     for other in others {
         let ids = [first.broker.id, other.broker.id];
-        match compare(first, other).await {
+        let compared = match compare(first, other).await {
+            Ok(Comparison::Equal) if is_compacted => compare_samples(first, other).await,
+            compared => compared,
+        };
+        match compared {
             Ok(Comparison::Equal) => {}
             Ok(Comparison::Different(offsets)) => {
                 report.differences.push(Difference { partition: name.clone(), brokers: ids, offsets });
@@ -110,6 +114,13 @@ async fn compare(one: &mut Replica<'_>, other: &mut Replica<'_>) -> Result<Compa
         }
     }
     Ok(Comparison::Unknown)
+}
+
+/// Has the broker of `one` compare the compacted parts.
+async fn compare_samples(one: &mut Replica<'_>, other: &Replica<'_>) -> Result<Comparison> {
+    let request = DescribeReplica { peer: other.broker.id, ..request(one.key, &(0..0), false) };
+    let offset = one.broker.invoke(request).await?.difference;
+    Ok(if offset < 0 { Comparison::Equal } else { Comparison::Different(offset..offset + 1) })
 }
 
 async fn bisect(one: &mut Replica<'_>, other: &mut Replica<'_>, mut offsets: Range<i64>) -> Range<i64> {

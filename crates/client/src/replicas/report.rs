@@ -10,7 +10,7 @@ pub struct VerifyReport {
     pub verified_bytes: u64,
     /// The number of selected partitions.
     pub partitions: usize,
-    /// The number of partitions with a compacted part, in which replicas cannot be compared.
+    /// The number of partitions with a compacted part, in which only samples of the replicas are compared.
     pub compacted_partitions: usize,
     pub damage: Vec<FoundDamage>,
     pub differences: Vec<Difference>,

@@ -22,7 +22,9 @@ use record_schemas::codec::{DecodeError, EncodeError, Form, Reader, Wire};
 use self::Permission::{
     Cluster, ClusterOrTopic, Describe, Diagnosis, DiagnosisOrClusterAction, NodeConnection, Nothing, Restore,
 };
-pub use self::integrity::{DamagedRange, RangeDigest, ReplicaIntegrity, VerifyCursor, VerifyProgress};
+pub use self::integrity::{
+    DamagedRange, RangeDigest, RecordDigest, RecordSample, ReplicaIntegrity, VerifyCursor, VerifyProgress,
+};
 pub use self::outcome::{OperationError, OperationReply, OperationResult, Rejection, Responder};
 pub use self::permission::Permission;
 pub use self::repair::{LossReport, RepairRange, RepairSourceRead};
@@ -156,6 +158,9 @@ operations! {
             needs Permission::Topic(Delete, topic);
         /// Has this broker's replica skip ranges whose loss a user has accepted. Returns [`LossReport::pending`].
         126 AcceptReplicaLoss { topic_id: Uuid, partition: i32, ranges: Vec<RepairRange> } -> String,
+            needs Cluster(ClusterAction);
+        /// Returns the digests of a replica's first committed records from `offset` on. `verifies` first verifies their segment.
+        127 SampleReplica { topic_id: Uuid, partition: i32, offset: i64, verifies: bool } -> RecordSample,
             needs Cluster(ClusterAction);
     }
 

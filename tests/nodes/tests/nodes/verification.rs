@@ -1,5 +1,6 @@
 //! Brokers find damage and differences between replicas, with and without a command.
 
+mod compacted;
 mod files;
 mod gaps;
 mod reads;

@@ -97,7 +97,7 @@ fn print_report(report: &VerifyReport) -> CommandResult {
     }
     for Difference { partition: (topic, index), brokers: [one, other], offsets } in &report.differences {
         print_line(format_args!(
-            "difference: {topic}-{index} on brokers {one} and {other}, first in the batch that ends at {}. Keep both, \
+            "difference: {topic}-{index} on brokers {one} and {other}, first in the batch with {}. Keep both, \
              and see docs/operations/repair.md",
             output::offsets(offsets)
         ))?;
@@ -110,7 +110,7 @@ fn print_report(report: &VerifyReport) -> CommandResult {
     if report.compacted_partitions > 0 {
         let count = output::count(report.compacted_partitions, "partition");
         print_line(format_args!(
-            "note: the compacted part of {count} was not compared, because replicas compact independently"
+            "note: the compacted part of {count} was compared by samples, because replicas compact independently"
         ))?;
     }
     print_line(format_args!(

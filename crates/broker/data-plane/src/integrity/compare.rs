@@ -1,6 +1,7 @@
 //! Compares intact replicas by the digest of a range. A difference is reported, and never repaired automatically.
 //!
-//! Each side narrows the range to offsets that are committed, verified, and above its start and its compacted part.
+//! Each side narrows the range to offsets that are committed, verified, and above its start and its compacted part. That part
+//! is compared by [`samples`].
 //! Only ISR members in the same leader epoch compare, because others may have yet to truncate.
 
 use std::ops::Range;
@@ -10,11 +11,12 @@ use std::time::Duration;
 use cluster_link::{BrokerConnections, call_node};
 use log::integrity::Integrity;
 use model::{LeaderEpoch, NodeId, Offset};
-use private_rpc::operations::{DescribeReplica, RangeDigest};
+use private_rpc::operations::{DescribeReplica, PrivateOperation, RangeDigest};
 use replica::ReplicaRole;
 use tokio::time::{sleep, timeout};
 use wire::api::ListenerKind;
 
+use crate::integrity::samples;
 use crate::integrity::segments::{segment_offsets, verify};
 use crate::partitions::integrity::WHOLE_LOG;
 use crate::partitions::partition::{Partition, PartitionState};
@@ -51,7 +53,7 @@ pub(super) async fn with_peer(
             verifies: false,
             peer: own,
         };
-        describe(plane, (peers, peer), request).await;
+        call_peer(plane, (peers, peer), request).await;
     }
 }
 
@@ -147,8 +149,29 @@ async fn choose_peer(plane: &Arc<PlaneState>, partition: &Arc<Partition>) -> Opt
     }
 }
 
-/// Returns the compared offsets, and whether they are equal. Kafka and earlier releases have no digests.
+/// Returns the compared offsets, and whether they are equal. Kafka and earlier releases have neither digests nor samples.
 async fn compare(
+    plane: &Arc<PlaneState>,
+    partition: &Arc<Partition>,
+    (peers, peer): (&BrokerConnections, NodeId),
+    verifies: bool,
+) -> Option<(Range<Offset>, bool)> {
+    let by_digests = Box::pin(compare_digests(plane, partition, (peers, peer), verifies)).await;
+    let (start, committed) = {
+        let state = partition.peek();
+        (state.log.as_ref()?.start_offset(), state.replica.high_watermark())
+    };
+    // The digests have found a difference, or cover the start of the log.
+    if by_digests.as_ref().is_some_and(|(offsets, is_equal)| !is_equal || offsets.start <= start) {
+        return by_digests;
+    }
+    match Box::pin(samples::compare(plane, partition, (peers, peer))).await? {
+        (offsets, true) if offsets.end < committed => by_digests,
+        by_samples => Some(by_samples),
+    }
+}
+
+async fn compare_digests(
     plane: &Arc<PlaneState>,
     partition: &Arc<Partition>,
     (peers, peer): (&BrokerConnections, NodeId),
@@ -157,23 +180,34 @@ async fn compare(
     let (_, offsets) = comparable(plane, partition, &partition.peek(), &WHOLE_LOG)?;
     let ((topic_id, index), start, end) = (partition.key, offsets.start.get(), offsets.end.get());
     let request = DescribeReplica { topic_id, partition: index.get(), start, end, verifies, peer: -1 };
-    let theirs = describe(plane, (peers, peer), request).await?;
+    let theirs = call_peer(plane, (peers, peer), request).await?.digest?;
     let offsets = Offset::new(theirs.start)..Offset::new(theirs.end);
     let ours = digest(plane, partition, offsets.clone(), verifies).await?;
     Some((offsets, ours.matches(&theirs)?))
 }
 
-async fn describe(
+pub(super) async fn call_peer<O: PrivateOperation>(
     plane: &PlaneState,
     (peers, peer): (&BrokerConnections, NodeId),
-    request: DescribeReplica,
-) -> Option<RangeDigest> {
+    request: O,
+) -> Option<O::Response> {
     let sending = async {
         let published = plane.options.published.get();
         let connection = peers.connection(&published.image, peer).await.ok()?;
-        call_node(&connection, ListenerKind::Broker, request, REQUEST_TIMEOUT).await.ok()?.result.ok()?.digest
+        call_node(&connection, ListenerKind::Broker, request, REQUEST_TIMEOUT).await.ok()?.result.ok()
     };
     timeout(REQUEST_TIMEOUT, Box::pin(sending)).await.ok()?
+}
+
+/// Returns the leader epoch of a replica that is in the ISR of that epoch.
+pub(super) fn epoch_in_isr(
+    plane: &PlaneState,
+    partition: &Partition,
+    state: &PartitionState,
+) -> Option<LeaderEpoch> {
+    let (epoch, published) = (state.replica.leader_epoch()?, plane.options.published.get());
+    let registration = published.image.partition(partition.key.0, partition.key.1)?;
+    (registration.leader_epoch == epoch && registration.isr.contains(&plane.options.node)).then_some(epoch)
 }
 
 /// Returns the leader epoch, and the first part of `offsets` that must be equal on all ISR members in that epoch.
@@ -183,12 +217,7 @@ fn comparable(
     state: &PartitionState,
     offsets: &Range<Offset>,
 ) -> Option<(LeaderEpoch, Range<Offset>)> {
-    let (log, epoch, published) =
-        (state.log.as_ref()?, state.replica.leader_epoch()?, plane.options.published.get());
-    let registration = published.image.partition(partition.key.0, partition.key.1)?;
-    if registration.leader_epoch != epoch || !registration.isr.contains(&plane.options.node) {
-        return None;
-    }
+    let (log, epoch) = (state.log.as_ref()?, epoch_in_isr(plane, partition, state)?);
     let start = offsets.start.max(log.start_offset()).max(log.compacted_end());
     let end = offsets.end.min(state.replica.high_watermark());
     let is_verified = |it: &Range<Offset>| log.integrity(it.clone()) == Integrity::Verified;

@@ -13,7 +13,7 @@ use records::batch::{BatchRef, Batches, EndMarker};
 /// Further values, and further tombstones, in a gap are ignored.
 const KEYS_MAX: usize = 100_000;
 /// The limit on a batch's decompressed size, the same as for produce requests.
-const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
+pub(super) const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 /// The records in a gap that no batch so far has superseded.
 #[derive(Default)]

@@ -89,6 +89,7 @@ impl DataPlane {
             end: it.offsets.end.get(),
             cause: it.cause.name().to_owned(),
         });
+        let difference = log.difference().filter(|(peer, _)| peer.get() == request.peer);
         Ok(ReplicaIntegrity {
             start_offset: log.start_offset().get(),
             compacted_end: log.compacted_end().get(),
@@ -97,6 +98,7 @@ impl DataPlane {
             damage: damage.collect(),
             repair: if log.is_damaged() { state.repair.describe() } else { String::new() },
             digest,
+            difference: difference.map_or(-1, |(_, offsets)| offsets.start.get()),
         })
     }
 }

@@ -10,6 +10,7 @@
 //! outdated, as after a restore from a backup, or the segment belongs to another log. So the batches are only suspect.
 
 use std::io;
+use std::ops::Range;
 
 use disk::{DirEntry, OpenMode, is_temporary};
 use model::Offset;
@@ -23,6 +24,14 @@ use crate::manifest::read_checksummed;
 use crate::partition::Log;
 use crate::partition::listing::ignore_temporary;
 use crate::segment::{BatchCursor, FileBatch};
+
+/// The only batches with the latest epoch of a log.
+enum UnconfirmedEpoch {
+    /// They are beyond the trusted end.
+    Suspect,
+    /// One batch with these offsets and bytes. The epoch begins at `start`.
+    Batch { start: Offset, offsets: Range<Offset>, span: Range<u32> },
+}
 
 impl Log {
     /// Announces that gaps have ended, if none was appended since the last call. Call it periodically.
@@ -38,33 +47,49 @@ impl Log {
         let _ = self.write_intents(&text, false);
     }
 
-    /// Records the batch with the latest epoch as damage, if nothing but its header has that epoch. If it is suspect, all
-    /// suspect records go to the trash instead. Returns whether the epoch was rejected.
+    /// Whether anything but the header of one batch, or of suspect ones, has the latest epoch.
+    pub fn confirms_latest_epoch(&mut self) -> Result<bool, LogError> {
+        Ok(self.unconfirmed_epoch()?.is_none())
+    }
+
+    fn unconfirmed_epoch(&mut self) -> Result<Option<UnconfirmedEpoch>, LogError> {
+        let Some((epoch, start)) = self.epochs.iter().last() else { return Ok(None) };
+        if Some(epoch) <= self.intents.stored_epoch || start < self.manifest.contents.end() {
+            return Ok(None);
+        }
+        if start >= self.trusted_end_offset() {
+            return Ok(Some(UnconfirmedEpoch::Suspect));
+        }
+        let index = self.segment_index(start);
+        let (Some(batch), _) = self.find_batch(index, start)? else { return Ok(None) };
+        let is_alone = batch.header.leader_epoch == epoch
+            && self.header_after(index, &batch)?.is_none_or(|it| it.leader_epoch < epoch);
+        let (offsets, span) =
+            (batch.header.base_offset..batch.header.next_offset(), batch.position..batch.end());
+        Ok(is_alone.then_some(UnconfirmedEpoch::Batch { start, offsets, span }))
+    }
+
+    /// Records the batch with the latest epoch as damage, unless the log [confirms](Self::confirms_latest_epoch) that epoch.
+    /// If it is suspect, all suspect records go to the trash instead. Returns whether the epoch was rejected.
     ///
     /// Call it before the first append, for an epoch that the controller never issued.
     pub fn reject_latest_epoch(&mut self) -> Result<bool, LogError> {
-        let Some((epoch, start)) = self.epochs.iter().last() else { return Ok(false) };
-        if Some(epoch) <= self.intents.stored_epoch || start < self.manifest.contents.end() {
-            return Ok(false);
-        }
-        if start >= self.trusted_end_offset() {
-            self.mark_overlooked();
-            return self.truncate_suspect().map(|()| true);
-        }
-        let index = self.segment_index(start);
-        let (Some(batch), _) = self.find_batch(index, start)? else { return Ok(false) };
-        if batch.header.leader_epoch != epoch
-            || self.header_after(index, &batch)?.is_some_and(|it| it.leader_epoch >= epoch)
-        {
-            return Ok(false);
-        }
+        let (start, offsets, span) = match self.unconfirmed_epoch()? {
+            None => return Ok(false),
+            Some(UnconfirmedEpoch::Suspect) => {
+                self.mark_overlooked();
+                return self.truncate_suspect().map(|()| true);
+            }
+            Some(UnconfirmedEpoch::Batch { start, offsets, span }) => (start, offsets, span),
+        };
+        let (index, end) = (self.segment_index(start), offsets.end);
         let segment = &mut self.segments[index];
         let mut damage = segment.damage.clone();
         damage.push(Damage {
-            offsets: batch.header.base_offset..batch.header.next_offset(),
+            offsets,
             segment: segment.base_offset,
             cause: DamageCause::Corrupt,
-            span: batch.position..batch.end(),
+            span,
             unstable_from: None,
         });
         damage.sort_by_key(|it| it.span.start);
@@ -72,7 +97,7 @@ impl Log {
         // Recovery has computed the digest from the wrong epoch.
         segment.summary = None;
         self.epochs.truncate_from_end(start);
-        if batch.header.next_offset() < self.end_offset {
+        if end < self.end_offset {
             self.rebuild_epochs(None)?;
         }
         self.store_damage().map(|()| true)

@@ -196,8 +196,14 @@ fn integrity() -> Vec<Sample> {
         damage: vec![DamagedRange { start: 1, end: 2, cause: "c".into() }],
         repair: "r".into(),
         digest: Some(RangeDigest { leader_epoch: 1, start: 2, end: 3, digest: 4 }),
+        difference: 5,
     };
+    let records = vec![RecordDigest { offset: 4, digest: 5 }];
     vec![
+        sample(
+            SampleReplica { topic_id, partition: 1, offset: 2, verifies: true },
+            RecordSample { leader_epoch: 1, end: 2, compacted_end: 3, records },
+        ),
         sample(VerifyReplicas { topic_id, cursor }, with!(VerifyProgress { verified_bytes: 3 })),
         sample(
             DescribeReplica { topic_id, partition: 1, start: 2, end: 3, verifies: true, peer: 4 },

@@ -37,6 +37,8 @@ wire_struct! {
         repair: String,
         /// Absent if the replica is not in the ISR, has nothing comparable in the range, or changed meanwhile.
         digest: Option<RangeDigest>,
+        /// The first offset at which the replica is known to differ from that of the request's `peer`, or -1.
+        difference: i64,
     }
 }
 
@@ -48,6 +50,35 @@ wire_struct! {
 wire_struct! {
     /// The digest of committed, uncompacted batches.
     RangeDigest { leader_epoch: i32, start: i64, end: i64, digest: i64 }
+}
+
+wire_struct! {
+    /// Some committed records of one segment.
+    RecordSample {
+        leader_epoch: i32,
+        /// The end of the segment.
+        end: i64,
+        /// The end of the log's compacted part.
+        compacted_end: i64,
+        /// In the order of their offsets.
+        records: Vec<RecordDigest>,
+    }
+}
+
+wire_struct! {
+    /// The digest of a record's key and value, which compaction does not change.
+    RecordDigest { offset: i64, digest: i32 }
+}
+
+impl RecordSample {
+    /// Returns the first offset at which both samples have a record, and not the same one.
+    pub fn first_difference(&self, other: &Self) -> Option<i64> {
+        let differs = |own: &&RecordDigest| {
+            let found = other.records.binary_search_by_key(&own.offset, |it| it.offset);
+            found.is_ok_and(|index| other.records[index].digest != own.digest)
+        };
+        self.records.iter().find(differs).map(|it| it.offset)
+    }
 }
 
 impl RangeDigest {

@@ -105,6 +105,7 @@ fn expected(request: &AnyRequest) -> Alternatives {
         R::AcceptLoss(_) => &[&["Delete Topic t"]],
         R::CheckSender(_)
         | R::ReadForRepair(_)
+        | R::SampleReplica(_)
         | R::AcceptReplicaLoss(_)
         | R::ExchangeClocks(_)
         | R::ListLocalTrash(_)

@@ -1,6 +1,7 @@
 //! Misplaced, unreadable and lost files neither mislead nor stop the clients.
 
 use ::records::batch::patch::set_offset_and_epoch;
+use log::integrity::INTENTS_FILE;
 use model::LeaderEpoch;
 use private_rpc::operations::AcceptLoss;
 
@@ -224,5 +225,38 @@ fn a_sole_replica_reports_oldest_segments_that_vanished_with_the_files_that_list
         sleep(Duration::from_secs(60)).await;
         assert_eq!(faults(&cluster, 2).await, [fault_kind::SEGMENT_MISSING]);
         assert_eq!(fetch(&cluster.client(2).await, id, 0, 0).await, "CORRUPT_MESSAGEhw=-1");
+    });
+}
+
+#[test]
+fn flipped_epochs_in_two_logs_without_manifests_are_repaired() {
+    run(async {
+        let mut cluster = Cluster::start_configured(1, 3, "min.insync.replicas=2\n").await;
+        let client = cluster.client(2).await;
+        for name in ["t", "u"] {
+            create_on(&client, name, &[2, 3], &[("retention.ms", "-1")]).await;
+            wait_for_isr(&client, name, "2 [2, 3]").await;
+            assert_eq!(produce(&client, name, -1, batch(&["a"], None)).await, Ok(0));
+        }
+        for node in [3, 2] {
+            cluster.kill_for_restart(node);
+            sleep(Duration::from_secs(15)).await;
+        }
+        for dir in ["/data/t-0", "/data/u-0"].map(Path::new) {
+            cluster.disk(2).flip(&dir.join("00000000000000000000.log"), 15, 64).expect("it exists");
+            for name in [MANIFEST_FILE, INTENTS_FILE] {
+                _ = cluster.disk(2).remove_file(&dir.join(name));
+            }
+        }
+        for node in [2, 3] {
+            cluster.boot(node).await;
+            sleep(Duration::from_secs(30)).await;
+        }
+        assert_eq!(cluster.node(2).log_work().integrity.detections, 2);
+        for name in ["t", "u"] {
+            let (node, id) = leader(&cluster.client(2).await, name).await;
+            assert_eq!(fetch(&cluster.client(node).await, id, 0, 0).await, "@0 a hw=1");
+        }
+        assert!(faults(&cluster, 2).await.is_empty());
     });
 }

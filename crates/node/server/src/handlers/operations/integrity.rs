@@ -2,7 +2,8 @@
 
 use model::ErrorCode;
 use private_rpc::operations::{
-    DescribeReplica, OperationError, OperationResult, ReplicaIntegrity, VerifyProgress, VerifyReplicas,
+    DescribeReplica, OperationError, OperationResult, RecordSample, ReplicaIntegrity, SampleReplica,
+    VerifyProgress, VerifyReplicas,
 };
 
 use super::{BrokerCall, BrokerHandler};
@@ -21,6 +22,16 @@ impl BrokerHandler for DescribeReplica {
         let described = call.broker.data.describe_replica(self).await;
         described.map_err(|code| {
             OperationError::Failed(code, "The broker has no online log of the partition.".to_owned())
+        })
+    }
+}
+
+impl BrokerHandler for SampleReplica {
+    async fn handle(self, call: BrokerCall<'_>) -> OperationResult<RecordSample> {
+        require_responsive_disks(call)?;
+        call.broker.data.sample_replica(self).await.ok_or_else(|| {
+            let message = "The broker has no readable replica in the ISR of the partition.";
+            OperationError::Failed(ErrorCode::ReplicaNotAvailable, message.to_owned())
         })
     }
 }
