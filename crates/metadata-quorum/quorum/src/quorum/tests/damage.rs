@@ -336,3 +336,24 @@ fn rolled_back_voter_elects_no_lagging_voter_while_all_are_up() {
         });
     }
 }
+
+#[test]
+fn last_leader_rejoins_after_a_rolled_back_voter_has_started_before_it() {
+    for (seed, delay_ms) in (0..).zip([100, 900, 1_500, 3_000, 30_000]) {
+        run(async {
+            let (mut cluster, [leader, at, other]) = cluster_with(QuorumTuning::default(), false, 5).await;
+            let earlier = copy_of(&cluster.nodes[at].disk);
+            cluster.wait_applied(cluster.append(5).await).await;
+            for index in [at, other, leader] {
+                cluster.kill(index).await;
+            }
+            cluster.nodes[at].disk = earlier;
+            for index in [at, other] {
+                cluster.nodes[index].starts += seed;
+                cluster.start_node(index).await;
+                sleep(Duration::from_millis(delay_ms)).await;
+            }
+            check_rejoins(&mut cluster, leader, 6).await;
+        });
+    }
+}
