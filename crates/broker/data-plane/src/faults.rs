@@ -22,6 +22,8 @@ use crate::partitions::plane::PlaneState;
 
 /// The time by which a producer's clock may be ahead without a report.
 const TIMESTAMP_AHEAD_MAX_MS: i64 = 60_000;
+const RETENTION_IN_DOUBT: &str = "records have expired only by a clock jump or a long downtime. They stay until they expire \
+                                  without it, or the disk is nearly full";
 /// The number of damaged ranges that are reported for one replica.
 const RANGES_MAX: usize = 8;
 
@@ -106,6 +108,8 @@ impl DataPlane {
             let is_stale = self.plane.metadata_status(Some(partition.key.0)) == MetadataStatus::Stale;
             let wait = if is_stale {
                 Some(WaitReason::StaleMetadata.to_string())
+            } else if state.faults.is_retention_in_doubt {
+                Some(RETENTION_IN_DOUBT.to_owned())
             } else {
                 timestamp_wait(&state, now)
             };

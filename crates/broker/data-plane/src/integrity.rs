@@ -19,6 +19,7 @@ mod holds;
 mod live_keys;
 pub mod monitor;
 pub mod moves;
+mod peer_call;
 pub mod peer_fetch;
 pub mod requested;
 mod samples;

@@ -1,6 +1,7 @@
 //! Background tasks: periodic log maintenance, compaction, tiering, and the handling of full or failed disks.
 
 pub mod cleaner;
+mod clock_wait;
 pub mod dir_reports;
 pub mod disk_space;
 mod expiry_hold;

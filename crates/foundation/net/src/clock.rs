@@ -38,6 +38,11 @@ pub trait Clock: Send + Sync + 'static {
     fn agreed_with_downtime(&self, retention: Duration) -> AgreedTime {
         self.agreed_for(retention)
     }
+
+    /// Whether the wall clock is behind a time on which a majority of the cluster's clocks agree.
+    fn is_behind_cluster(&self) -> bool {
+        false
+    }
 }
 
 /// The system's clocks.

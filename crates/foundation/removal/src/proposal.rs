@@ -91,8 +91,7 @@ pub struct Retention {
     pub leaves_gap: bool,
     /// Whether this broker uploads inactive segments at once, and has the disk space to wait for that.
     pub uploads_promptly: bool,
-    /// Whether records stay that may have expired only by a clock that is ahead. Compaction and DeleteRecords do not limit
-    /// the trash, so a log that grows again would evict them from a small disk.
+    /// Whether records stay that may have expired only by a clock that is ahead. The trash might evict them.
     pub waits_for_clock: bool,
 }
 

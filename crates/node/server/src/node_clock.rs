@@ -244,6 +244,11 @@ impl Clock for NodeClock {
     fn agreed_with_downtime(&self, retention: Duration) -> AgreedTime {
         self.agreed_within(retention).0
     }
+
+    fn is_behind_cluster(&self) -> bool {
+        let wall_offset = read(self.machine.as_ref()).offset();
+        self.state().tracker.kept_offset().is_some_and(|it| it - wall_offset > TOLERANCE_MS)
+    }
 }
 
 impl State {

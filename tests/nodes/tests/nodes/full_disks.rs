@@ -24,18 +24,18 @@ const RESERVE: u64 = 200_000;
 const WITH_RESERVE: &str = "log.dir.reserve.bytes=200000\noffsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n\
      replica.lag.time.max.ms=2000\n";
 /// Each segment holds one or two batches.
-const SMALL: [(&str, &str); 2] = [("internal.segment.bytes", "20000"), ("file.delete.delay.ms", "1000")];
+pub const SMALL: [(&str, &str); 2] = [("internal.segment.bytes", "20000"), ("file.delete.delay.ms", "1000")];
 const BY_APPEND_TIME: [(&str, &str); 2] =
     [("retention.ms", "4000"), ("message.timestamp.type", "LogAppendTime")];
 const BY_SIZE: [(&str, &str); 1] = [("retention.bytes", "500000")];
 const BY_DELETE_RECORDS: [(&str, &str); 1] = [("retention.ms", "-1")];
 
-fn large(letter: &str) -> Bytes {
+pub fn large(letter: &str) -> Bytes {
     batch(&[&letter.repeat(10_000)], None)
 }
 
 /// Leaves `bytes` of free space on a node's disk and waits for the node to notice.
-async fn set_free_space(cluster: &Cluster, id: i32, bytes: u64) {
+pub async fn set_free_space(cluster: &Cluster, id: i32, bytes: u64) {
     let disk = cluster.disk(id);
     disk.set_capacity(Some(disk.used_bytes() + bytes));
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -247,6 +247,7 @@ async fn check_beside_a_busy_topic(
         produce(&client, "orders", -1, large("x")).await.expect("the disk has space");
     }
     let capacity = cluster.disk(1).used_bytes() + 1_200_000;
+    set_free_space(&cluster, 1, 3_000_000).await;
     for offset in 0..300 {
         if offset == fault_start {
             set_fault(&mut cluster, true).await;
@@ -269,61 +270,6 @@ async fn check_beside_a_busy_topic(
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(offset_at(&client, "orders", EARLIEST).await, 0, "{limit:?}");
     cluster.stop_all().await;
-}
-
-/// Starts a node with 30 batches in `orders` and 45 in `busy`, on a disk that holds 25 more.
-async fn start_without_space_for_copies(busy: &[(&str, &str)]) -> (Cluster, Client) {
-    let config = format!("{WITH_RESERVE}log.retention.check.interval.ms=1000\n").leak();
-    let cluster = Cluster::start_configured(1, 1, config).await;
-    let client = cluster.client(1).await;
-    for (name, configs, batches) in [("orders", &SMALL[..], 30), ("busy", &[&SMALL, busy].concat(), 45)] {
-        create(&client, name, 1, 1, configs).await;
-        leader(&client, name).await;
-        for _ in 0..batches {
-            produce(&client, name, -1, large("x")).await.expect("the disk has space");
-        }
-    }
-    set_free_space(&cluster, 1, 2 * RESERVE + 250_000).await;
-    (cluster, client)
-}
-
-#[test]
-fn a_wrong_clock_removes_no_records_that_a_regrown_log_would_evict() {
-    run(async {
-        let (mut cluster, client) = start_without_space_for_copies(&[]).await;
-        cluster.set_clock_error(1, 8 * 24 * 3_600_000);
-        for offset in 45..145 {
-            assert_eq!(produce(&client, "busy", -1, large("y")).await, Ok(offset));
-            delete_records(&client, "busy", offset - 44, 5_000).await;
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        assert_eq!(offset_at(&client, "orders", EARLIEST).await, 0);
-        assert_eq!(offset_at(&client, "busy", EARLIEST).await, 100);
-        // Retention still frees a disk that would be full by either clock.
-        for _ in 0..100 {
-            produce_with_retries(&client, "busy").await;
-        }
-        assert_eq!(offset_at(&client, "orders", EARLIEST).await, 30);
-        cluster.stop_all().await;
-    });
-}
-
-#[test]
-fn the_largest_log_gives_way_first_among_those_that_one_change_has_emptied() {
-    run(async {
-        let (cluster, client) = start_without_space_for_copies(&[]).await;
-        configure(&client, 4, "", "log.retention.ms", "2000").await;
-        // The earlier retention limits `busy` no more than it would a compacted topic.
-        for offset in 45..145 {
-            assert_eq!(produce(&client, "busy", -1, large("y")).await, Ok(offset));
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-        let entries = trash::entries(&client).await;
-        let start = |name| entries.iter().filter(|it| it.topic == name).map(|it| it.start_offset).min();
-        assert_eq!(start("orders"), Some(0));
-        assert!(start("busy") > Some(45), "{entries:?}");
-        cluster.stop_all().await;
-    });
 }
 
 #[test]

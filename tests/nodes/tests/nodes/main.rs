@@ -62,6 +62,7 @@ mod tiered;
 mod timely_retention;
 mod transactions;
 mod trash_copies;
+mod trash_growth;
 mod trash_space;
 mod upgraded_settings;
 mod user_access;

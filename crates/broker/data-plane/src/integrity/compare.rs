@@ -8,22 +8,20 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_link::{BrokerConnections, call_node};
+use cluster_link::BrokerConnections;
 use log::integrity::Integrity;
 use model::{LeaderEpoch, NodeId, Offset};
-use private_rpc::operations::{DescribeReplica, PrivateOperation, RangeDigest};
+use private_rpc::operations::{DescribeReplica, RangeDigest};
 use replica::ReplicaRole;
 use tokio::time::{sleep, timeout};
-use wire::api::ListenerKind;
 
+use crate::integrity::peer_call::{REQUEST_TIMEOUT, call_peer, epoch_in_isr};
 use crate::integrity::samples;
 use crate::integrity::segments::{segment_offsets, verify};
 use crate::partitions::integrity::WHOLE_LOG;
 use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
 
-/// The peer may read two segments.
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time for a truncation or a metadata change in progress, before a difference is confirmed.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
 
@@ -184,30 +182,6 @@ async fn compare_digests(
     let offsets = Offset::new(theirs.start)..Offset::new(theirs.end);
     let ours = digest(plane, partition, offsets.clone(), verifies).await?;
     Some((offsets, ours.matches(&theirs)?))
-}
-
-pub(super) async fn call_peer<O: PrivateOperation>(
-    plane: &PlaneState,
-    (peers, peer): (&BrokerConnections, NodeId),
-    request: O,
-) -> Option<O::Response> {
-    let sending = async {
-        let published = plane.options.published.get();
-        let connection = peers.connection(&published.image, peer).await.ok()?;
-        call_node(&connection, ListenerKind::Broker, request, REQUEST_TIMEOUT).await.ok()?.result.ok()
-    };
-    timeout(REQUEST_TIMEOUT, Box::pin(sending)).await.ok()?
-}
-
-/// Returns the leader epoch of a replica that is in the ISR of that epoch.
-pub(super) fn epoch_in_isr(
-    plane: &PlaneState,
-    partition: &Partition,
-    state: &PartitionState,
-) -> Option<LeaderEpoch> {
-    let (epoch, published) = (state.replica.leader_epoch()?, plane.options.published.get());
-    let registration = published.image.partition(partition.key.0, partition.key.1)?;
-    (registration.leader_epoch == epoch && registration.isr.contains(&plane.options.node)).then_some(epoch)
 }
 
 /// Returns the leader epoch, and the first part of `offsets` that must be equal on all ISR members in that epoch.

@@ -14,8 +14,8 @@ use private_rpc::operations::{
 use tokio::time::Instant;
 
 use crate::DataPlane;
-use crate::integrity::compare;
 use crate::integrity::segments::RangeVerification;
+use crate::integrity::{compare, peer_call};
 use crate::partitions::integrity::WHOLE_LOG;
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
@@ -76,7 +76,7 @@ impl DataPlane {
                 &self.plane,
                 &partition,
                 (&peers, peer),
-                compare::REQUEST_TIMEOUT,
+                peer_call::REQUEST_TIMEOUT,
             ))
             .await;
         }

@@ -14,8 +14,8 @@ use private_rpc::operations::{RecordDigest, RecordSample, SampleReplica};
 use records::batch::{BatchRef, Batches};
 
 use crate::DataPlane;
-use crate::integrity::compare::{call_peer, epoch_in_isr};
 use crate::integrity::live_keys::DECOMPRESSED_BYTES_MAX;
+use crate::integrity::peer_call::{call_peer, epoch_in_isr};
 use crate::integrity::peer_fetch::READ_BYTES;
 use crate::integrity::segments::{segment_offsets, verify};
 use crate::partitions::partition::Partition;

@@ -37,7 +37,10 @@ async fn retain_early(plane: &Arc<PlaneState>) {
     let mut retained_at = plane.options.clock.now();
     while tick(plane).await {
         let now = plane.options.clock.now();
-        if plane.dirs.space.is_any_at(SpaceLevel::Low) && now.since(retained_at) >= RETENTION_INTERVAL {
+        let space = &plane.dirs.space;
+        let is_low =
+            space.is_any_at(SpaceLevel::Low) || (0..plane.dirs.all.len()).any(|dir| space.is_short(dir));
+        if is_low && now.since(retained_at) >= RETENTION_INTERVAL {
             retained_at = now;
             periodic::apply_retention(plane).await;
         }

@@ -3,7 +3,7 @@
 //! One task serves all partitions, and sleeps until the next job is due. Jobs run one at a time, with disk
 //! work on blocking threads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use removal::Retention;
 use replica::LeaderInput;
 
 use crate::maintenance::cleaner::size_limit;
+use crate::maintenance::clock_wait::ClockWait;
 use crate::maintenance::remote::local;
 use crate::maintenance::retention_schedule::{self, bounded};
 use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
@@ -225,33 +226,12 @@ async fn apply_retention_to_each(plane: &Arc<PlaneState>, partitions: Vec<Arc<Pa
         let time = plane.options.clock.agreed();
         // Every removal would wait, and the cause may be a disk that hangs.
         let is_current = |it: &Arc<Partition>| plane.metadata_status(Some(it.key.0)) != MetadataStatus::Stale;
-        let waiting_dirs =
-            dirs_that_wait_for_clock(&plane, plane.partitions().into_iter().filter(is_current), time);
+        let waits = ClockWait::measure(&plane, plane.partitions().into_iter().filter(is_current));
         for partition in partitions.into_iter().filter(is_current) {
-            apply_retention_to(&plane, &partition, time, &waiting_dirs);
+            apply_retention_to(&plane, &partition, time, &waits);
         }
     };
     blocking.run(work).await;
-}
-
-/// Returns the directories for [`Retention::waits_for_clock`], by the size of the logs of `partitions`.
-fn dirs_that_wait_for_clock(
-    plane: &PlaneState,
-    partitions: impl Iterator<Item = Arc<Partition>>,
-    time: AgreedTime,
-) -> BTreeSet<usize> {
-    // The other clocks show that the time has passed, and one that is behind must not delay retention.
-    if plane.options.clock.wall().get() < time.presumed.get() - AgreedTime::TOLERANCE_MS {
-        return BTreeSet::new();
-    }
-    let mut sizes = vec![0; plane.dirs.all.len()];
-    for partition in partitions {
-        let state = partition.peek();
-        if let Some(log) = &state.log {
-            sizes[state.dir] += log.size_bytes();
-        }
-    }
-    plane.dirs.without_space_for_copies(&sizes)
 }
 
 fn pause_remote_retention(plane: &PlaneState, is_paused: bool) {
@@ -260,12 +240,7 @@ fn pause_remote_retention(plane: &PlaneState, is_paused: bool) {
     }
 }
 
-fn apply_retention_to(
-    plane: &PlaneState,
-    partition: &Partition,
-    time: AgreedTime,
-    waiting_dirs: &BTreeSet<usize>,
-) {
+fn apply_retention_to(plane: &PlaneState, partition: &Partition, time: AgreedTime, waits: &ClockWait) {
     let metadata = plane.options.published.get();
     let mut state = partition.write();
     report_held_retention(&mut state, time.presumed);
@@ -273,13 +248,14 @@ fn apply_retention_to(
         plane.trash.history.note_log_end(partition.key, log.end_offset());
     }
     let ready = ready_plan(plane, partition.key, &state);
+    state.faults.is_retention_in_doubt = false;
     let retained = if state.settings.topic.remote.is_enabled {
         local::retain(plane, partition, &mut state)
     } else if state.check_tiering_config(&metadata.image, &partition.name) {
         tracing::warn!(partition = %partition.name, "retention is paused, because the topic has lost remote.storage.enable; run `kastle doctor`");
         Ok(0)
     } else {
-        let waits_for_clock = waiting_dirs.contains(&state.dir);
+        let waits_for_clock = waits.applies_to(plane, &state);
         apply_untiered_retention(plane, partition.key, &mut state, waits_for_clock)
     };
     // The plan is left over if retention no longer applies, as after a leader change.
@@ -324,16 +300,17 @@ fn report_held_retention(state: &mut PartitionState, wall: model::Timestamp) {
     }
 }
 
-/// Applies retention on a leader. Followers learn the new log start offset from their next fetch. One that a full
-/// disk has paused does not wait for its leader's next check.
+/// Applies retention on a leader. Followers learn the new log start offset from their next fetch. One whose disk
+/// is short of space does not wait for its leader.
 fn apply_untiered_retention(
     plane: &PlaneState,
     key: PartitionKey,
     state: &mut PartitionState,
     waits_for_clock: bool,
 ) -> Result<usize, LogError> {
-    let is_paused = plane.dirs.space.level(state.dir) == SpaceLevel::Critical;
-    let applies = (state.as_leader().is_ok() || is_paused) && !state.settings.follows_source_start();
+    let space = &plane.dirs.space;
+    let needs_space = space.is_short(state.dir) || space.level(state.dir) == SpaceLevel::Critical;
+    let applies = (state.as_leader().is_ok() || needs_space) && !state.settings.follows_source_start();
     // A leader also checks each produced batch.
     if plane.trash.history.awaits_codec(key.0)
         && let Some(codec) = state.log.as_mut().and_then(Log::newest_batch).and_then(|it| it.codec())
@@ -350,7 +327,14 @@ fn apply_untiered_retention(
     let Some(log) = &mut state.log else { return Ok(0) };
     let steps =
         plane.retention_steps((key, state.dir), (log, &mut state.retention_plan), &retention, committed)?;
-    steps.iter().map(|(start, disposal)| log.delete_segments_below(*start, disposal)).sum()
+    let deleted = steps.iter().map(|(start, disposal)| log.delete_segments_below(*start, disposal)).sum();
+    if waits_for_clock && state.retention_plan.is_none() {
+        let now = plane.retention_evidence(key.0, state.dir, &retention).time.presumed;
+        let by_age = RetentionLimits { bytes: None, ..retention.limits };
+        state.faults.is_retention_in_doubt =
+            log.start_after_retention(&by_age, now, committed)? > log.start_offset();
+    }
+    deleted
 }
 
 fn expire_producers(plane: &PlaneState) {

@@ -32,6 +32,8 @@ pub struct FaultState {
     pub copy_error: Option<String>,
     /// Whether the last pass was postponed because it could evict trash entries.
     pub is_compaction_postponed: bool,
+    /// Whether the last retention check left records that have expired only by a clock in doubt.
+    pub is_retention_in_doubt: bool,
     /// The reason why the coordinator shard did not load, and the leader epoch of the attempt.
     pub shard_error: Option<(LeaderEpoch, String)>,
     /// The unreadable remote segments, by base offset.

@@ -164,16 +164,10 @@ impl LogDirs {
         }
     }
 
-    /// Returns the directories whose file system would evict its trash for a second copy of its logs, which have `sizes` by
-    /// directory. A nearly full one is not among them, because it has to free space.
-    pub fn without_space_for_copies(&self, sizes: &[u64]) -> BTreeSet<usize> {
-        let mut result = BTreeSet::new();
-        for FileSystem { dirs, .. } in &self.file_systems {
-            let bytes: u64 = dirs.iter().map(|dir| sizes[*dir]).sum();
-            let lacks_space = |dir| self.space.spare_bytes(dir) < bytes && !self.space.is_nearly_full(dir);
-            result.extend(dirs.iter().filter(|dir| lacks_space(**dir)));
-        }
-        result
+    /// Returns the directories that share their free space with `dir`, including itself.
+    pub fn on_file_system_of(&self, dir: usize) -> impl Iterator<Item = usize> {
+        let shared = self.file_systems.iter().filter(move |it| it.dirs.contains(&dir));
+        shared.flat_map(|it| it.dirs.iter().copied())
     }
 
     /// Serializes the naming of logs if case is ignored. Otherwise `Orders-0` and `orders-0` could both find the

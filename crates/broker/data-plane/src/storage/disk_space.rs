@@ -180,6 +180,12 @@ impl DiskSpace {
         })
     }
 
+    /// Whether `dir` is nearly full, or so far below its eviction threshold that the trash has no more space to give.
+    pub fn is_short(&self, dir: usize) -> bool {
+        let is_close = |it: &DirSpace| it.free() < self.plausible_reserve(it).saturating_mul(3) / 2;
+        self.is_nearly_full(dir) || self.dirs.get(dir).is_some_and(is_close)
+    }
+
     /// Sets the space of deleted files that the file system of directory `dir` has not freed yet.
     pub fn set_pending(&self, dir: usize, bytes: u64) {
         self.dirs[dir].pending.store(bytes, Ordering::Relaxed);

@@ -12,19 +12,29 @@ use crate::support::{Cluster, run};
 
 #[test]
 fn a_running_copy_deletes_no_segments_of_the_original() {
-    for deletes_topic in [true, false] {
+    for (deletes_topic, precedes_uploads) in [(true, false), (false, false), (true, true), (false, true)] {
         run(async {
             let mut original = Cluster::start_configured(1, 1, without_trash()).await;
             let client = original.client(1).await;
             create_on(&client, "t", &[1], &CONFIGS).await;
             let (_, id) = leader(&client, "t").await;
-            write(&client, 0..40).await;
-            wait_for_local_start(&client, 30).await;
-            sleep(Duration::from_secs(10)).await;
+            let upload = async |original: &Cluster| {
+                let client = original.client(1).await;
+                leader(&client, "t").await;
+                write(&client, 0..40).await;
+                wait_for_local_start(&client, 30).await;
+                sleep(Duration::from_secs(10)).await;
+            };
+            if !precedes_uploads {
+                upload(&original).await;
+            }
             original.stop(1).await;
             let backup = original.disk(1).deep_copy();
             original.boot(1).await;
             original.ready(1).await;
+            if precedes_uploads {
+                upload(&original).await;
+            }
             sleep(Duration::from_secs(10)).await;
             let segments = objects(&original, ".segment");
             assert!(!segments.is_empty());

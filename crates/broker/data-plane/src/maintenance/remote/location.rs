@@ -22,13 +22,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::{IncrementalAlterConfigsRequest, ResponseKind, text};
 
-use crate::maintenance::remote::presence::{self, Participant, PresenceExchange, Sharing};
+use crate::maintenance::remote::presence::{self, Lineage, Participant, PresenceExchange, Sharing};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::{Ownership, RemoteLogManager};
 use crate::partitions::stalls::REPORTED_MAX;
 
-/// Interval between checks of a location that works, on a broker with peers or a binding.
+/// Interval between checks of a location that works, on a broker with a presence object or a binding.
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between those checks of a working location whose failure is reported.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -106,7 +106,7 @@ pub async fn watch(plane: &PlaneState, remote_logs: &RemoteLogManager) {
             checked = Err(error.into());
         }
         let (delay, next_backoff) = match checked {
-            Ok(true) if brokers.len() > 1 || checked_id.is_some() => (EXCHANGE_INTERVAL, BACKOFF_MIN),
+            Ok(true) if !brokers.is_empty() || checked_id.is_some() => (EXCHANGE_INTERVAL, BACKOFF_MIN),
             Ok(true) => (CHECK_INTERVAL, BACKOFF_MIN),
             Ok(false) => (backoff, (backoff * 2).min(BACKOFF_MAX)),
             Err(_) => (RETRY_INTERVAL, BACKOFF_MIN),
@@ -148,8 +148,9 @@ async fn check(
         exchange.reset(remote_logs);
     }
     verify(plane, remote_logs).await?;
-    let location = bound_id(plane).filter(|_| plane.metadata_status(None) != MetadataStatus::Unconfirmed);
-    Ok(exchange.run(remote_logs, plane.options.node, brokers, location).await?)
+    let has_controller = plane.metadata_status(None) != MetadataStatus::Unconfirmed;
+    let lineage = has_controller.then(|| Lineage { location: bound_id(plane) });
+    Ok(exchange.run(remote_logs, plane.options.node, brokers, lineage).await?)
 }
 
 /// Checks whether another storage with the marker has replaced the one that this broker used. Until [`watch`] has
@@ -238,10 +239,7 @@ pub async fn wait_until_established(
     let deadline = Instant::now() + ESTABLISH_TIMEOUT;
     let exchanges =
         || !presence::participants(&plane.options.published.get().image, plane.options.node).is_empty();
-    while remote_logs.presence().ownership != Ownership::Established
-        && bound_id(plane).is_some()
-        && exchanges()
-    {
+    while remote_logs.presence().ownership != Ownership::Established && exchanges() {
         require_sole_cluster(remote_logs)?;
         if Instant::now() >= deadline {
             return Err(
@@ -260,6 +258,7 @@ pub async fn require(
     partition: &Partition,
 ) -> Result<(), LocationError> {
     if bound_id(plane).is_none() {
+        wait_until_established(plane, remote_logs).await?;
         let _guard = remote_logs.binding_lock.lock().await;
         if bound_id(plane).is_none() {
             check_history(plane, remote_logs, partition).await?;

@@ -5,7 +5,7 @@
 //! objects of that generation the broker finds. A peer with the same view has seen a recent write of this process, and
 //! this process has seen the response. A copy cannot show that, even if it is refreshed.
 //!
-//! The ID of the location follows the view, for [`copies`].
+//! The [`Lineage`] of the cluster follows the view.
 //!
 //! Invariant: a confirmation counts only while it is recent, its incarnation is live, and the storage has this process's
 //! last object.
@@ -22,12 +22,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use config::uniform::TIERING_KEY;
 use metadata::Image;
-use model::{IncarnationId, NodeId, is_planted, java_hash};
+use model::{DirectoryId, IncarnationId, NodeId, is_planted, java_hash};
 use net::Chunk;
 use tokio::time::Instant;
 
 use self::copies::CopyDetector;
-pub use self::copies::has_running_copy;
+pub use self::copies::{Lineage, has_running_copy};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::{Ownership, PeerEvidence, PresenceState, RemoteLogManager};
 
@@ -65,6 +65,8 @@ pub struct Participant {
     id: NodeId,
     incarnation: IncarnationId,
     is_live: bool,
+    /// The first of its log directories.
+    directory: Option<DirectoryId>,
 }
 
 /// Maintains this broker's presence object, and compares it with those of its peers.
@@ -87,15 +89,20 @@ struct ObjectName<'a> {
     incarnation: IncarnationId,
     generation: u64,
     view: &'a str,
-    /// Empty if the process knew no location, or had no controller.
-    location: &'a str,
+    /// Empty if the process had no controller, or yields to a copy.
+    lineage: &'a str,
 }
 
 /// Returns the brokers that take part, or none if `node` does not. Kafka and release 0.4 register no settings.
 pub fn participants(image: &Image, node: NodeId) -> Vec<Participant> {
     let tiered = image.brokers().filter(|it| it.settings.get(TIERING_KEY).is_some_and(|it| it == "true"));
     let all: Vec<_> = tiered
-        .map(|it| Participant { id: it.id, incarnation: it.incarnation, is_live: !it.fenced })
+        .map(|it| Participant {
+            id: it.id,
+            incarnation: it.incarnation,
+            is_live: !it.fenced,
+            directory: it.log_dirs.first().copied(),
+        })
         .collect();
     if all.iter().any(|it| it.id == node) { all } else { Vec::new() }
 }
@@ -182,13 +189,13 @@ impl<'a> ObjectName<'a> {
         let (broker, rest) = name.strip_suffix(SUFFIX)?.split_once('-')?;
         let (incarnation, rest) = rest.split_at_checked(INCARNATION_CHARS)?;
         let (generation, rest) = rest.strip_prefix('-')?.split_once('-')?;
-        let (view, location) = rest.split_at_checked(VIEW_CHARS)?;
+        let (view, lineage) = rest.split_at_checked(VIEW_CHARS)?;
         Some(Self {
             broker: NodeId::new(broker.parse().ok()?),
             incarnation: incarnation.parse().ok()?,
             generation: generation.parse().ok()?,
             view,
-            location,
+            lineage,
         })
     }
 }
@@ -198,8 +205,8 @@ impl Participant {
         format!("{}-{}-", self.id, self.incarnation)
     }
 
-    fn object(&self, generation: u64, view: &str, location: &str) -> String {
-        format!("{}{generation}-{view}{location}{SUFFIX}", self.prefix())
+    fn object(&self, generation: u64, view: &str, lineage: &str) -> String {
+        format!("{}{generation}-{view}{lineage}{SUFFIX}", self.prefix())
     }
 
     /// Returns this incarnation's objects in a listing.
@@ -208,7 +215,7 @@ impl Participant {
         names.iter().filter(move |it| it.starts_with(&prefix)).filter_map(|it| ObjectName::parse(it))
     }
 
-    /// Whether a listing has its object with this view, for any location.
+    /// Whether a listing has its object with this view, for any lineage.
     fn has_view(&self, names: &[String], generation: u64, view: &str) -> bool {
         self.objects(names).any(|it| it.generation == generation && it.view == view)
     }
@@ -240,10 +247,10 @@ impl PresenceExchange {
         remote_logs: &RemoteLogManager,
         node: NodeId,
         brokers: &[Participant],
-        location: Option<String>,
+        lineage: Option<Lineage>,
     ) -> io::Result<bool> {
         let has_peers = brokers.len() > 1;
-        let own = brokers.iter().find(|it| it.id == node && (has_peers || location.is_some()));
+        let own = brokers.iter().find(|it| it.id == node && (has_peers || lineage.is_some()));
         let incarnation = own.map(|it| it.incarnation);
         if self.own != incarnation {
             self.reset(remote_logs);
@@ -256,8 +263,8 @@ impl PresenceExchange {
         let view = self.join(node, brokers, &names);
         let previous = {
             let mut state = remote_logs.presence();
-            if let Some(location) = &location {
-                let foreign = copies::unregistered(brokers, location, &names);
+            if let Some(lineage) = &lineage {
+                let foreign = lineage.unregistered(brokers, &names);
                 self.copies.observe(&mut state, node, &foreign, listed_at);
             }
             state.peers.retain(|id, _| brokers.iter().any(|it| it.id == *id));
@@ -266,9 +273,9 @@ impl PresenceExchange {
             }
             state.own_object.clone()
         };
-        let detects_copies = location.is_some();
-        let location = location.filter(|_| !copies::yields(&remote_logs.presence())).unwrap_or_default();
-        let current = own.object(self.generation, &view, &location);
+        let stated = lineage.as_ref().filter(|_| !copies::yields(&remote_logs.presence()));
+        let current =
+            own.object(self.generation, &view, &stated.map(|it| it.in_name_of(own)).unwrap_or_default());
         let is_written =
             if has_peers { previous.as_ref() == Some(&current) } else { names.contains(&current) };
         if !is_written {
@@ -281,7 +288,7 @@ impl PresenceExchange {
         }
         // Other incarnations are removed only once, even after a reset. An isolated predecessor or a cluster with the same
         // ID may use the folder too, and each removal resets its exchange.
-        let may_clean = !detects_copies || remote_logs.presence().ownership == Ownership::Established;
+        let may_clean = lineage.is_none() || remote_logs.presence().ownership == Ownership::Established;
         let is_first = may_clean && self.cleaned_by.replace(own.incarnation) != incarnation;
         let is_outdated = |it: &ObjectName<'_>| match it.broker == node {
             true => is_first || it.incarnation == own.incarnation,
@@ -360,7 +367,7 @@ mod tests {
     use crate::tests::TOPIC;
 
     pub(super) fn broker(id: i32) -> Participant {
-        Participant { id: NodeId::new(id), incarnation: TOPIC, is_live: true }
+        Participant { id: NodeId::new(id), incarnation: TOPIC, is_live: true, directory: None }
     }
 
     #[test]

@@ -1,16 +1,16 @@
 //! Detects a running copy of the cluster by its presence objects.
 //!
-//! A process that is not registered, has the same location, and keeps joining generations belongs to a copy. A crash leaves
+//! A process that is not registered, has the same [`Lineage`], and keeps joining generations belongs to a copy. A crash leaves
 //! the same object as a running original. So a process that finds one at startup writes no manifest until the other has had
 //! the time to join its generation.
 //!
-//! A process that yields to the other one omits the location from its objects, and so does not stop it. So does a process
+//! A process that yields to the other one omits the lineage from its objects, and so does not stop it. So does a process
 //! without a controller, which may be an isolated predecessor, and erases nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{IncarnationId, NodeId};
+use model::{DirectoryId, IncarnationId, NodeId, java_hash};
 use tokio::time::Instant;
 
 use super::{CONFIRMATION_AGE_MAX, ObjectName, Participant};
@@ -18,6 +18,16 @@ use crate::partitions::remote::{Ownership, PresenceState};
 
 /// The time that a running process gets to join the generation of a starting one. It includes two rounds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(9);
+
+/// The length of the hash of a directory ID in a name.
+const DIRECTORY_CHARS: usize = 8;
+
+/// What a cluster has in common with its copies, but not with another cluster that has the same ID: the ID of its location,
+/// or the log directory of a broker. A backup from before the first upload has only the directories.
+pub struct Lineage {
+    /// The ID of the location, if the cluster is bound.
+    pub location: Option<String>,
+}
 
 /// Observes the processes that are not registered.
 #[derive(Default)]
@@ -39,14 +49,34 @@ pub fn yields(state: &PresenceState) -> bool {
     state.ownership != Ownership::Established && has_running_copy(state)
 }
 
-/// Returns the objects in a listing that have this `location`, and belong to none of the `brokers`.
-pub(super) fn unregistered<'a>(
-    brokers: &[Participant],
-    location: &str,
-    names: &'a [String],
-) -> Vec<ObjectName<'a>> {
-    let objects = names.iter().filter_map(|it| ObjectName::parse(it));
-    objects.filter(|it| it.location == location && !it.is_of(brokers)).collect()
+impl Lineage {
+    /// Returns the text in the name of the object of `broker`.
+    pub(super) fn in_name_of(&self, broker: &Participant) -> String {
+        format!(
+            "{}{}",
+            directory_hash(broker.directory.unwrap_or_default()),
+            self.location.as_deref().unwrap_or_default()
+        )
+    }
+
+    /// Returns the objects in a listing that have this lineage, and belong to none of the `brokers`.
+    pub(super) fn unregistered<'a>(
+        &self,
+        brokers: &[Participant],
+        names: &'a [String],
+    ) -> Vec<ObjectName<'a>> {
+        let directories: Vec<String> =
+            brokers.iter().filter_map(|it| it.directory).map(directory_hash).collect();
+        let is_related = |(directory, location): (&str, &str)| {
+            self.location.as_deref() == Some(location) || directories.iter().any(|it| it == directory)
+        };
+        let objects = names.iter().filter_map(|it| ObjectName::parse(it)).filter(|it| !it.is_of(brokers));
+        objects.filter(|it| it.lineage.split_at_checked(DIRECTORY_CHARS).is_some_and(is_related)).collect()
+    }
+}
+
+fn directory_hash(directory: DirectoryId) -> String {
+    format!("{:0DIRECTORY_CHARS$x}", java_hash(&directory.to_string()))
 }
 
 impl CopyDetector {
@@ -55,7 +85,7 @@ impl CopyDetector {
         self.generations.contains_key(&incarnation)
     }
 
-    /// Updates the `state` of broker `node` from the [`unregistered`] objects of a listing.
+    /// Updates the `state` of broker `node` from the [unregistered](Lineage::unregistered) objects of a listing.
     pub(super) fn observe(
         &mut self,
         state: &mut PresenceState,
@@ -95,15 +125,15 @@ mod tests {
     use tokio::time::Instant;
 
     use super::super::tests::broker;
-    use super::{CopyDetector, Ownership, Participant, PresenceState, RESPONSE_TIMEOUT, unregistered};
+    use super::{CopyDetector, Lineage, Ownership, Participant, PresenceState, RESPONSE_TIMEOUT};
 
     /// Returns the ownership of broker 1 after two listings, and whether it has found a copy.
     fn observe(listings: [&[String]; 2]) -> (Ownership, bool) {
         let (mut detector, mut state) = (CopyDetector::default(), PresenceState::default());
-        let brokers = [1, 2].map(broker);
+        let (brokers, lineage) = ([1, 2].map(broker), Lineage { location: Some("a-b".to_owned()) });
         for (round, names) in (0..).zip(listings) {
             let listed_at = Instant::now() + 2 * round * RESPONSE_TIMEOUT;
-            detector.observe(&mut state, brokers[0].id, &unregistered(&brokers, "a-b", names), listed_at);
+            detector.observe(&mut state, brokers[0].id, &lineage.unregistered(&brokers, names), listed_at);
         }
         (state.ownership, state.copy_seen_at.is_some())
     }
@@ -112,12 +142,12 @@ mod tests {
     fn only_a_running_process_that_is_not_registered_and_has_the_same_location_is_a_copy() {
         let other = |id| Participant { incarnation: IncarnationId::default(), ..broker(id) };
         for (process, location, second, expected) in [
-            (other(1), "a-b", 2, (Ownership::Unknown, true)),
-            (other(2), "a-b", 2, (Ownership::Unknown, true)),
-            (other(1), "a-b", 1, (Ownership::Established, false)),
+            (other(1), "0000beefa-b", 2, (Ownership::Unknown, true)),
+            (other(2), "0000beefa-b", 2, (Ownership::Unknown, true)),
+            (other(1), "0000beefa-b", 1, (Ownership::Established, false)),
             (other(1), "", 2, (Ownership::Established, false)),
-            (other(1), "cd", 2, (Ownership::Established, false)),
-            (broker(2), "a-b", 2, (Ownership::Established, false)),
+            (other(1), "0000beefcd", 2, (Ownership::Established, false)),
+            (broker(2), "0000beefa-b", 2, (Ownership::Established, false)),
         ] {
             let [first, second] = [1, second].map(|it| [process.object(it, "00000000", location)]);
             assert_eq!(observe([&first, &second]), expected, "{second:?}");

@@ -1,0 +1,130 @@
+//! Logs that grow again after a wrong clock or a mistyped default has expired their records.
+
+use std::time::Duration;
+
+use private_rpc::diagnosis::fault_kind;
+use private_rpc::operations::DescribeNode;
+use tokio::time::sleep;
+use wire::list_offsets::EARLIEST;
+
+use crate::full_disks::{SMALL, large, set_free_space};
+use crate::support::records::{configure, create_on, delete_records, offset_at, produce, wait_for_isr};
+use crate::support::{Client, Cluster, run, trash};
+
+/// The reserve holds a log twice, because this disk has no hard links.
+const CONFIG: &str = "log.dir.reserve.bytes=2000000\nlog.retention.check.interval.ms=1000\n\
+                      auto.leader.rebalance.enable=false\n";
+/// The free space below which the trash is evicted.
+const THRESHOLD: u64 = 4_000_000;
+const EIGHT_DAYS_MS: i64 = 8 * 24 * 3_600_000;
+
+/// Starts `brokers` nodes, which all replicate `orders` with 30 batches and `busy` with 45. Each disk holds `spare` more.
+async fn start(brokers: i32, spare: u64) -> (Cluster, Client) {
+    let cluster = Cluster::start_configured(1, brokers, CONFIG).await;
+    let (client, replicas) = (cluster.client(1).await, Vec::from_iter(1..=brokers));
+    for (name, batches) in [("orders", 30), ("busy", 45)] {
+        create_on(&client, name, &replicas, &SMALL).await;
+        wait_for_isr(&client, name, &format!("1 {replicas:?}")).await;
+        for _ in 0..batches {
+            produce(&client, name, -1, large("x")).await.expect("the disk has space");
+        }
+    }
+    for node in replicas {
+        set_free_space(&cluster, node, THRESHOLD + spare * 10_000).await;
+    }
+    (cluster, client)
+}
+
+/// Writes these offsets without a rejection, five per second.
+async fn write(client: &Client, name: &str, offsets: impl Iterator<Item = i64>) {
+    for offset in offsets {
+        assert_eq!(produce(client, name, -1, large("y")).await, Ok(offset));
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
+#[test]
+fn records_in_doubt_stay_on_a_small_disk_until_it_needs_their_space() {
+    run(async {
+        let (mut cluster, client) = start(1, 25).await;
+        cluster.set_clock_error(1, EIGHT_DAYS_MS);
+        for offset in 45..145 {
+            write(&client, "busy", offset..=offset).await;
+            delete_records(&client, "busy", offset - 44, 5_000).await;
+        }
+        assert_eq!(offset_at(&client, "orders", EARLIEST).await, 0);
+        assert_eq!(offset_at(&client, "busy", EARLIEST).await, 100);
+        let facts = client.invoke(DescribeNode {}).await.expect("the facts");
+        let faults = facts.records.expect("it is a broker").faults;
+        assert!(faults.iter().any(|it| it.kind == fault_kind::REMOVAL_WAITING && it.topic == "orders"));
+        write(&client, "busy", 145..280).await;
+        assert_eq!(offset_at(&client, "orders", EARLIEST).await, 30);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_log_that_delete_records_limits_keeps_them_on_a_large_disk_too() {
+    run(async {
+        let (mut cluster, client) = start(1, 1_000).await;
+        delete_records(&client, "busy", 5, 5_000).await;
+        cluster.set_clock_error(1, EIGHT_DAYS_MS);
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!(offset_at(&client, "orders", EARLIEST).await, 30);
+        assert_eq!(offset_at(&client, "busy", EARLIEST).await, 5);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_leader_waits_beside_one_later_clock_but_not_beside_a_majority() {
+    for (brokers, start_offset) in [(2, 0), (3, 30)] {
+        run(async {
+            let (mut cluster, _) = start(brokers, 25).await;
+            for node in (1..=brokers).rev() {
+                cluster.stop(node).await;
+            }
+            sleep(Duration::from_secs(2 * 3_600)).await;
+            for node in 1..=brokers {
+                cluster.set_clock_error(node, if node == 1 { 0 } else { EIGHT_DAYS_MS });
+                cluster.boot(node).await;
+            }
+            sleep(Duration::from_secs(60)).await;
+            let client = cluster.client(1).await;
+            wait_for_isr(&client, "orders", &format!("1 {:?}", Vec::from_iter(1..=brokers))).await;
+            assert_eq!(offset_at(&client, "orders", EARLIEST).await, start_offset);
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn a_follower_that_needs_space_does_not_wait_for_its_leader() {
+    run(async {
+        let (mut cluster, client) = start(2, 25).await;
+        create_on(&client, "new", &[2], &[SMALL[0], ("retention.ms", "-1")]).await;
+        for node in [1, 2] {
+            cluster.set_clock_error(node, EIGHT_DAYS_MS);
+        }
+        sleep(Duration::from_secs(30)).await;
+        // Without the space of the other topics, the reserve would be reached after 225 batches.
+        write(&cluster.client(2).await, "new", 0..250).await;
+        assert_eq!(offset_at(&client, "orders", EARLIEST).await, 0);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn the_largest_log_gives_way_first_among_those_that_one_change_has_emptied() {
+    run(async {
+        let (cluster, client) = start(1, 25).await;
+        configure(&client, 4, "", "log.retention.ms", "2000").await;
+        // The earlier retention would have kept all of these, as it would the overwritten records of a compacted topic.
+        write(&client, "busy", 45..145).await;
+        let entries = trash::entries(&client).await;
+        let start = |name| entries.iter().filter(|it| it.topic == name).map(|it| it.start_offset).min();
+        assert_eq!(start("orders"), Some(0));
+        assert!(start("busy") > Some(45), "{entries:?}");
+        cluster.stop_all().await;
+    });
+}
