@@ -210,12 +210,9 @@ fn timestamp_wait(state: &PartitionState, now: Timestamp) -> Option<String> {
     let ahead_ms = local.max(remote)?.get().saturating_sub(now.get());
     (ahead_ms > TIMESTAMP_AHEAD_MAX_MS).then(|| {
         let ahead = format_millis(ahead_ms.unsigned_abs());
-        let others = match state.settings.compaction().is_some_and(|it| !it.lag_min.is_zero()) {
-            true => "Compaction and retention.bytes wait for it too. DeleteRecords still applies",
-            false => "retention.bytes and DeleteRecords still apply",
-        };
         format!(
-            "a segment has a timestamp {ahead} in the future, so retention.ms removes neither it nor later segments. {others}"
+            "a segment has a timestamp {ahead} in the future, so retention.ms removes neither it nor later segments. \
+             retention.bytes and DeleteRecords still apply"
         )
     })
 }

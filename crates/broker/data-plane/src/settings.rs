@@ -185,6 +185,7 @@ impl TopicSettings {
         let mirror_lag = if self.mirror.is_some() { MIRROR_COMPACTION_LAG } else { Duration::ZERO };
         topic.cleanup.compact.then_some(CompactionConfig {
             lag_min: topic.compaction_lag_min.max(mirror_lag),
+            clock_lead: Duration::ZERO,
             lag_max: is_bounded.then_some(topic.compaction_lag_max),
             tombstone_retention: topic.tombstone_retention,
             replicated_offset: Offset::ZERO,

@@ -40,6 +40,8 @@ pub use writer::{CleanedSegment, SourceFacts};
 pub struct CompactionConfig {
     /// `min.compaction.lag.ms`: newer segments are not compacted.
     pub lag_min: Duration,
+    /// The distance by which all stamps of the last `lag_min` are ahead of the confirmed time.
+    pub clock_lead: Duration,
     /// `max.compaction.lag.ms`: a log that is dirty for longer is compacted regardless of its dirty ratio.
     /// `None` means no limit.
     pub lag_max: Option<Duration>,

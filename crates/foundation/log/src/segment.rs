@@ -54,6 +54,8 @@ pub struct LogSegment {
     pub max_timestamp: Option<TimeEntry>,
     /// The time of the first append, by this node's clock, or `None` if unknown.
     pub created_at: Option<Timestamp>,
+    /// The stamp of this process's first append to it. The records of the earlier segments have arrived before that.
+    pub appended_at: Option<Timestamp>,
     /// The boundaries of the last writes. Empty unless the segment is active.
     pub recent_writes: RecentWrites,
     file: Arc<FileSlot>,
@@ -143,6 +145,7 @@ impl LogSegment {
             size,
             max_timestamp: None,
             created_at: None,
+            appended_at: None,
             recent_writes: RecentWrites::default(),
             file: Arc::default(),
             offsets: SparseIndex::default(),

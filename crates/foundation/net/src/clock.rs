@@ -39,6 +39,12 @@ pub trait Clock: Send + Sync + 'static {
         self.agreed_for(retention)
     }
 
+    /// Returns a distance by which all stamps of the last `period` of running time are ahead of the confirmed time, as after a
+    /// jump that is still in doubt. It gives the age of data that this node has stamped, but not that of other timestamps.
+    fn lead_for(&self, _period: Duration) -> Duration {
+        Duration::ZERO
+    }
+
     /// Whether the wall clock is behind a time on which a majority of the cluster's clocks agree.
     fn is_behind_cluster(&self) -> bool {
         false

@@ -245,6 +245,11 @@ impl Clock for NodeClock {
         self.agreed_within(retention).0
     }
 
+    fn lead_for(&self, period: Duration) -> Duration {
+        let reading = read(self.machine.as_ref());
+        self.state().tracker.lead_for(period, reading)
+    }
+
     fn is_behind_cluster(&self) -> bool {
         let wall_offset = read(self.machine.as_ref()).offset();
         self.state().tracker.kept_offset().is_some_and(|it| it - wall_offset > TOLERANCE_MS)

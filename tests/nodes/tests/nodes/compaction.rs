@@ -1,6 +1,7 @@
 //! Log compaction on running nodes. Logs shrink and the latest value of each key keeps its offset, also on
 //! followers that join late and when another log is corrupt.
 
+mod clocks;
 mod restarts;
 mod rollbacks;
 mod size_limit;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use config::CleanerConfig;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use log::cleaner::{CleanableRange, CleanerLimits};
+use log::cleaner::{CleanableRange, CleanerLimits, CompactionConfig};
 use log::deletion_hold::DeletionKind;
 use model::{MetadataStatus, Millis, Offset, Timestamp};
 
@@ -52,6 +52,8 @@ struct PassPlan {
     removal: RemovalPlan,
     /// The confirmed time, by which the pass measures the age of records. No tombstone expires by a later one.
     time: Timestamp,
+    /// See [`net::Clock::lead_for`].
+    clock_lead: Duration,
     /// The first dirty offset.
     from: Option<Offset>,
 }
@@ -215,8 +217,8 @@ impl LogCleaner {
         let scan = move || {
             let scanned = candidates.into_iter().map(|partition| {
                 let rules = partition.peek().settings.compaction();
-                let time = clock.agreed_for(rules.map(|it| it.lag_min).unwrap_or_default());
-                let cleanable = scan_log(&partition, time.confirmed);
+                let lag = rules.map(|it| it.lag_min).unwrap_or_default();
+                let cleanable = scan_log(&partition, clock.agreed_for(lag).confirmed, clock.lead_for(lag));
                 (partition, cleanable)
             });
             scanned.collect::<Vec<_>>()
@@ -313,17 +315,22 @@ fn has_current_metadata(plane: &PlaneState, partition: &Partition) -> bool {
 fn scan_log(
     partition: &Partition,
     wall: Timestamp,
+    clock_lead: Duration,
 ) -> Result<Option<(CleanableRange, Option<PassPlan>)>, log::LogError> {
     let mut state = partition.peek();
     let from = size_limit::first_dirty(&state);
     let high_watermark = state.replica.high_watermark();
-    let cleanable = find_cleanable(&mut state, from, high_watermark, wall)?;
+    let cleanable = find_cleanable(&mut state, from, high_watermark, wall, clock_lead)?;
     let found = cleanable.map(|cleanable| {
         let is_due =
             size_limit::is_due(&state, cleanable) && !state.settings.blocks(DeletionKind::Compaction);
         let log = state.log.as_ref().filter(|_| is_due);
-        let plan =
-            log.map(|log| PassPlan { removal: RemovalPlan::new(log, cleanable.end), time: wall, from });
+        let plan = log.map(|log| PassPlan {
+            removal: RemovalPlan::new(log, cleanable.end),
+            time: wall,
+            clock_lead,
+            from,
+        });
         (cleanable, plan)
     });
     if found.is_none_or(|(_, plan)| plan.is_none()) {
@@ -339,9 +346,10 @@ fn find_cleanable(
     from: Option<Offset>,
     end: Offset,
     wall: Timestamp,
+    clock_lead: Duration,
 ) -> Result<Option<CleanableRange>, log::LogError> {
     let high_watermark = state.replica.high_watermark();
     let (Some(rules), Some(log)) = (state.settings.compaction(), &mut state.log) else { return Ok(None) };
     let stable = log.last_stable_offset(high_watermark);
-    log.cleanable(&rules, from, stable.min(end), wall).map(Some)
+    log.cleanable(&CompactionConfig { clock_lead, ..rules }, from, stable.min(end), wall).map(Some)
 }

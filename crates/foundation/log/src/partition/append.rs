@@ -318,6 +318,7 @@ impl Log {
             }
             // A time from a clock that was ahead would prevent the roll, and so retention.
             segment.created_at = Some(segment.created_at.map_or(now, |created| created.min(now)));
+            segment.appended_at.get_or_insert(now);
             segment.on_append(header, header.max_timestamp, interval);
         }
         (self.end_offset, self.assumed_epoch) = (last.next_offset(), None);

@@ -50,7 +50,10 @@ impl Log {
         let first = self.segment_index(first_dirty);
         if !rules.lag_min.is_zero() {
             let newest_allowed = time_before(now, rules.lag_min);
-            for index in first..bound {
+            // Their arrival limits the wait for records with a timestamp in the future.
+            let is_old = |stamp| time_before(stamp, rules.clock_lead) <= newest_allowed;
+            let arrived = self.segments.iter().rposition(|it| it.appended_at.is_some_and(is_old));
+            for index in first.max(arrived.unwrap_or(0))..bound {
                 self.load_indexes(index)?;
                 if self.segments[index].size > 0 && self.largest_timestamp(index)? > newest_allowed {
                     bound = index;

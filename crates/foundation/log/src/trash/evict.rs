@@ -1,5 +1,6 @@
 //! Selects and erases entries to free disk space.
 //!
+//! Invariant: an entry is evicted only after it has received its segments, and by their size.
 //! Invariant: the last records of an entry are evicted before a later entry that has them.
 
 use std::cell::LazyCell;
@@ -38,17 +39,33 @@ impl Trash {
             let shortage_bytes = shortage(part.rank).saturating_sub(selected_bytes);
             let proposal = Proposal::Eviction { is_held: part.entry.is_held, shortage_bytes };
             let Some(permit) = proposal.permit() else { continue };
+            if part.end == part.entry.end && dirs[part.dir].awaits_segments(part.entry) {
+                continue;
+            }
             selected_bytes += part.bytes;
             selected.insert(&part.entry.path, (part.dir, part.entry, part.end, permit));
         }
+        // An entry that has grown meanwhile has records that were not ranked.
         let if_whole = |it: &Entry| {
-            selected.get(&it.path).and_then(|(_, entry, end, permit)| (*end == entry.end).then_some(*permit))
+            let (_, entry, end, permit) = selected.get(&it.path)?;
+            ((it.end, it.bytes) == (*end, entry.bytes)).then_some(*permit)
         };
         let mut evicted: Vec<Entry> = dirs.iter().flat_map(|dir| dir.erase(if_whole)).collect();
         for (dir, entry, end, permit) in selected.into_values() {
             evicted.extend(dirs[dir].erase_below(entry, end, permit));
         }
         evicted
+    }
+
+    /// Whether the log still has a whole segment of `entry`. Without the entry, it would erase all of them at once.
+    fn awaits_segments(&self, entry: &Entry) -> bool {
+        let ends = |segments: Vec<(Offset, u64)>| {
+            let first = segments.iter().map(|(base, _)| *base).min();
+            segments.into_iter().map(|(base, _)| base).filter(move |base| Some(*base) > first)
+        };
+        entry.precedes_log()
+            && ends(self.live_segment_sizes(&entry.partition))
+                .any(|end| entry.start < end && end <= entry.end)
     }
 
     /// Erases the segments of `entry` below `end`, and returns the entry as far as it had those records. After an error, they

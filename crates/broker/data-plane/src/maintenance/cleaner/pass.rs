@@ -73,8 +73,9 @@ async fn run_pass(
         return if may_retry { PassOutcome::Aborted } else { handle_log_error(partition, &error) };
     }
     let tombstone_retention = partition.peek().settings.compaction().map(|it| it.tombstone_retention);
+    let (clock, period) = (&plane.options.clock, tombstone_retention.unwrap_or_default());
     let (owner, time) =
-        (partition.clone(), plane.options.clock.agreed_for(tombstone_retention.unwrap_or_default()));
+        (partition.clone(), tombstone_time(clock.agreed_for(period), clock.lead_for(period), &plan));
     match plane.options.blocking.run(move || begin(&owner, plan, horizon, limits, time)).await {
         Ok(Some((cleaning, rules))) => run_steps(plane, partition, cleaning, rules, throttle).await,
         Ok(None) => PassOutcome::Aborted,
@@ -167,6 +168,13 @@ fn is_compacted_by(partition: &Partition, rules: CompactionConfig) -> bool {
     state.log.is_some() && state.settings.compaction() == Some(rules)
 }
 
+/// Returns the time by which tombstones expire. Their delete horizons are stamps, so a lasting `lead` of those counts.
+fn tombstone_time(time: AgreedTime, lead: Duration, plan: &PassPlan) -> AgreedTime {
+    let lead_ms = i64::try_from(lead.as_millis()).unwrap_or(0);
+    let confirmed = Timestamp::new(time.confirmed.min(plan.time).get().saturating_add(lead_ms));
+    AgreedTime { confirmed: confirmed.min(time.stamp), ..time }
+}
+
 /// Starts a pass if the log is still due. Tombstones expire by `time`. Also returns the settings that it applies.
 fn begin(
     partition: &Partition,
@@ -176,8 +184,9 @@ fn begin(
     time: AgreedTime,
 ) -> Result<Option<(CleanerPass, CompactionConfig)>, LogError> {
     let mut state = partition.peek();
-    let time = AgreedTime { confirmed: time.confirmed.min(plan.time), ..time };
-    let Some(cleanable) = find_cleanable(&mut state, plan.from, plan.removal.end, plan.time)? else {
+    let Some(cleanable) =
+        find_cleanable(&mut state, plan.from, plan.removal.end, plan.time, plan.clock_lead)?
+    else {
         return Ok(None);
     };
     if !time.is_known()

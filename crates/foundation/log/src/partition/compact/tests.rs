@@ -27,6 +27,7 @@ use crate::trash::{Disposal, Reason};
 const DIR: &str = "/data/t-0";
 const RULES: CompactionConfig = CompactionConfig {
     lag_min: Duration::ZERO,
+    clock_lead: Duration::ZERO,
     lag_max: None,
     tombstone_retention: Duration::from_secs(1),
     replicated_offset: Offset::new(i64::MAX),

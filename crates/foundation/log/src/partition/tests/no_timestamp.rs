@@ -75,6 +75,7 @@ fn compaction_uses_and_preserves_the_file_modification_time() {
     let (disk, mut log) = write_log();
     let rules = CompactionConfig {
         lag_min: Duration::from_secs(3),
+        clock_lead: Duration::ZERO,
         lag_max: None,
         tombstone_retention: Duration::from_secs(100),
         replicated_offset: Offset::new(i64::MAX),

@@ -61,6 +61,7 @@ fn replicate(leader: &mut Log, follower: &mut Log) {
 fn compact(log: &mut Log, first_dirty: Option<Offset>) {
     let rules = CompactionConfig {
         lag_min: Duration::ZERO,
+        clock_lead: Duration::ZERO,
         lag_max: None,
         tombstone_retention: Duration::from_secs(1),
         replicated_offset: Offset::new(i64::MAX),

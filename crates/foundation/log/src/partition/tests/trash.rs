@@ -311,6 +311,16 @@ fn eviction_erases_only_the_first_segments_of_an_entry_and_the_others_return() {
 }
 
 #[test]
+fn an_entry_is_not_evicted_before_it_has_received_its_segments() {
+    let (mut log, trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
+    log.advance_start_offset(Offset::new(4), &because(TrashCause::RecordsDeleted)).expect("no fault");
+    assert_eq!(evict(&trash, 1), []);
+    log.delete_segments_below_start().expect("no fault");
+    evict(&trash, 1);
+    assert_eq!(describe(&trash), ["records-deleted 2..4 138"]);
+}
+
+#[test]
 fn segments_that_cannot_be_erased_stay_listed_and_do_not_count_as_freed() {
     let disk = write_log(|_| ());
     let (mut log, trash) = open_at(&disk, 0).expect("no fault");

@@ -79,6 +79,7 @@ fn an_entry_does_not_cover_other_records_at_its_offsets() {
 fn a_pass_retains_the_records_of_an_entry_in_the_first_segment() {
     let rules = CompactionConfig {
         lag_min: Duration::ZERO,
+        clock_lead: Duration::ZERO,
         lag_max: None,
         tombstone_retention: Duration::ZERO,
         replicated_offset: Offset::ZERO,
