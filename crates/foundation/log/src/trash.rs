@@ -299,7 +299,7 @@ impl Trash {
         self.lock().insert(entry.key(), entry);
     }
 
-    fn disk(&self) -> &dyn Disk {
+    pub(crate) fn disk(&self) -> &dyn Disk {
         self.context.disk.as_ref()
     }
 

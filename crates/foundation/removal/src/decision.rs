@@ -6,7 +6,7 @@ use model::{MetadataStatus, SHARE_GROUPS_TOPIC, Timestamp, TrashCause, is_plante
 
 use crate::detail::DetailFlag;
 use crate::proposal::{Evidence, FollowerRules, Proposal, Reason, RemoteCopy, Retention, Truncation};
-use crate::retention::{Records, RetentionLimits, as_confirmed, is_older};
+use crate::retention::{Records, RetentionLimits, is_older};
 
 /// Kafka Streams deletes the records of these topics as soon as it has processed them.
 const REPARTITION_SUFFIX: &str = "-repartition";
@@ -173,8 +173,10 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
     if evidence.metadata == MetadataStatus::Stale {
         return Decision::Wait(WaitReason::StaleMetadata);
     }
-    let by_confirmed_clock = Records { newest: as_confirmed(records.newest, time), ..*records };
-    if retention.waits_for_clock && !limits.remove(&by_confirmed_clock, time.confirmed) {
+    // An operator who shortens the retention needs the space.
+    if let (Some(lead), None) = (retention.clock_wait, &retention.change)
+        && !limits.remove(records, records.by_own_clock(time.confirmed, lead, limits.age))
+    {
         return RETAIN;
     }
     if let Some((earlier, reason)) = &retention.change

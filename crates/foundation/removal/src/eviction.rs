@@ -6,7 +6,7 @@
 use model::{AgreedTime, Timestamp, TrashCause};
 
 use crate::proposal::Reason;
-use crate::retention::{RetentionLimits, as_confirmed, is_older};
+use crate::retention::{RetentionLimits, is_older};
 
 /// A class of trashed records. The first one is evicted first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,6 +85,14 @@ impl EvictionEvidence<'_> {
         limits.bytes.is_none_or(|bytes| records.bytes_after < bytes)
             && limits.age.is_none_or(|age| !is_older(newest, self.time.confirmed, age))
     }
+}
+
+/// Converts a time in the past to the confirmed time, if it is closer to that of the clock that is ahead.
+fn as_confirmed(past: Timestamp, time: AgreedTime) -> Timestamp {
+    let skew_ms = time.stamp.get().saturating_sub(time.confirmed.get());
+    let is_by_later_clock = past.get().saturating_sub(time.confirmed.get()) > skew_ms / 2;
+    let converted = if is_by_later_clock { past.get().saturating_sub(skew_ms) } else { past.get() };
+    Timestamp::new(converted).min(time.confirmed)
 }
 
 #[cfg(test)]

@@ -91,8 +91,9 @@ pub struct Retention {
     pub leaves_gap: bool,
     /// Whether this broker uploads inactive segments at once, and has the disk space to wait for that.
     pub uploads_promptly: bool,
-    /// Whether records stay that may have expired only by a clock that is ahead. The trash might evict them.
-    pub waits_for_clock: bool,
+    /// Set if records stay that have expired only by a clock that is ahead, because the trash might evict them. It is the
+    /// distance by which all stamps of the last `retention.ms` are ahead of the confirmed time.
+    pub clock_wait: Option<Duration>,
 }
 
 /// The laxer settings under which the older records of a partition were written. If only the current settings remove

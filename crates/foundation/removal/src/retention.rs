@@ -98,6 +98,18 @@ impl Records {
             })
     }
 
+    /// Returns the `confirmed` time by the clock that set their timestamps. The broker's is ahead by `lead`, and a producer's
+    /// that is not makes them look backdated.
+    pub(crate) fn by_own_clock(
+        &self,
+        confirmed: Timestamp,
+        lead: Duration,
+        age: Option<Duration>,
+    ) -> Timestamp {
+        let lead_ms = if age.is_some_and(|age| self.are_backdated(age)) { 0 } else { millis(lead) };
+        Timestamp::new(confirmed.get().saturating_add(lead_ms))
+    }
+
     /// Whether their timestamps are older than their arrival, or else than their file.
     pub(crate) fn are_backdated(&self, age: Duration) -> bool {
         self.arrived.or(self.written).is_some_and(|it| elapsed_ms(self.newest, it) > tolerance_ms(age))
@@ -190,14 +202,6 @@ fn resolution_ms(age: Duration) -> i64 {
 #[inline]
 fn tolerance_ms(age: Duration) -> i64 {
     resolution_ms(age).clamp(TOLERANCE_MS_MIN, TOLERANCE_MS_MAX).min(millis(age) / 2)
-}
-
-/// Converts a time in the past to the confirmed time, if it is closer to that of the clock that is ahead.
-pub(crate) fn as_confirmed(past: Timestamp, time: AgreedTime) -> Timestamp {
-    let skew_ms = time.stamp.get().saturating_sub(time.confirmed.get());
-    let is_by_later_clock = past.get().saturating_sub(time.confirmed.get()) > skew_ms / 2;
-    let converted = if is_by_later_clock { past.get().saturating_sub(skew_ms) } else { past.get() };
-    Timestamp::new(converted).min(time.confirmed)
 }
 
 /// Whether more than `age` has passed between `time` and `now`.

@@ -251,13 +251,15 @@ fn records_can_wait_until_they_are_old_by_the_clock_that_stamped_them() {
     let ahead = ago(-99 * HOUR);
     let evidence =
         Evidence { time: AgreedTime { confirmed: ago(0), presumed: ahead, stamp: ahead }, ..SOUND };
-    let stays = |age_ms, bytes| {
-        let retention = &Retention { waits_for_clock: true, ..retention(Some(HOUR), bytes) };
-        decide(Proposal::Retention { records: aged(age_ms), retention }, &evidence).disposal().is_err()
+    let stays = |records, lead_hours, bytes| {
+        let retention = &Retention { clock_wait: Some(AGE * lead_hours), ..retention(Some(HOUR), bytes) };
+        decide(Proposal::Retention { records, retention }, &evidence).disposal().is_err()
     };
-    let ages = [HOUR / 2, 2 * HOUR, HOUR / 2 - 99 * HOUR, 2 * HOUR - 99 * HOUR];
-    assert_eq!(ages.map(|it| stays(it, None)), [true, false, true, false]);
-    assert!(!stays(HOUR / 2, Some(5_000)));
+    assert!(stays(aged(HOUR / 2), 0, None) && !stays(aged(2 * HOUR), 0, None));
+    assert!(!stays(aged(HOUR / 2), 0, Some(5_000)));
+    // Once the jump has lasted for the retention, only the timestamps of a correct clock can be recent.
+    assert!(!stays(aged(2 * HOUR - 99 * HOUR), 99, None));
+    assert!(stays(Records { arrived: Some(ago(-HOUR / 2)), ..aged(HOUR / 2) }, 99, None));
 }
 
 #[test]

@@ -229,7 +229,7 @@ fn a_busy_topic_does_not_evict_records_that_only_a_mistyped_default_has_expired(
     }
 }
 
-/// Writes 300 batches to a topic with `limit`, on a disk that holds 100 once the fault has begun. From batch `fault_start` on, a fault expires the
+/// Writes 300 batches to a topic with `limit`, on a disk that holds 100. From batch `fault_start` on, a fault expires the
 /// records of another topic, which are then restored.
 async fn check_beside_a_busy_topic(
     limit: &[(&str, &str)],
@@ -247,11 +247,12 @@ async fn check_beside_a_busy_topic(
         produce(&client, "orders", -1, large("x")).await.expect("the disk has space");
     }
     let capacity = cluster.disk(1).used_bytes() + 1_200_000;
-    set_free_space(&cluster, 1, 3_000_000).await;
+    set_free_space(&cluster, 1, 1_200_000).await;
     for offset in 0..300 {
         if offset == fault_start {
-            set_fault(&mut cluster, true).await;
             // On a small disk, a wrong clock would remove no records.
+            set_free_space(&cluster, 1, 3_000_000).await;
+            set_fault(&mut cluster, true).await;
             tokio::time::sleep(Duration::from_secs(3)).await;
             cluster.disk(1).set_capacity(Some(capacity));
         }

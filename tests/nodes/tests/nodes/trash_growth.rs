@@ -16,6 +16,8 @@ const CONFIG: &str = "log.dir.reserve.bytes=2000000\nlog.retention.check.interva
                       auto.leader.rebalance.enable=false\n";
 /// The free space below which the trash is evicted.
 const THRESHOLD: u64 = 4_000_000;
+/// After this time, a node cannot rely on its saved time.
+const DOWNTIME_MS: i64 = 2 * 3_600_000;
 const EIGHT_DAYS_MS: i64 = 8 * 24 * 3_600_000;
 
 /// Starts `brokers` nodes, which all replicate `orders` with 30 batches and `busy` with 45. Each disk holds `spare` more.
@@ -84,9 +86,8 @@ fn a_leader_waits_beside_one_later_clock_but_not_beside_a_majority() {
             for node in (1..=brokers).rev() {
                 cluster.stop(node).await;
             }
-            sleep(Duration::from_secs(2 * 3_600)).await;
             for node in 1..=brokers {
-                cluster.set_clock_error(node, if node == 1 { 0 } else { EIGHT_DAYS_MS });
+                cluster.set_clock_error(node, if node == 1 { DOWNTIME_MS } else { EIGHT_DAYS_MS });
                 cluster.boot(node).await;
             }
             sleep(Duration::from_secs(60)).await;

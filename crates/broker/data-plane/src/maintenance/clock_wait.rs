@@ -28,7 +28,7 @@ impl ClockWait {
         Self { sizes }
     }
 
-    /// Returns [`removal::Retention::waits_for_clock`] for a replica.
+    /// Whether a replica has a [`removal::Retention::clock_wait`].
     pub fn applies_to(&self, plane: &PlaneState, state: &PartitionState) -> bool {
         let (space, dir) = (&plane.dirs.space, state.dir);
         // Neither a full disk nor one clock that is behind may stop retention.

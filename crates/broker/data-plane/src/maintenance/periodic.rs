@@ -13,7 +13,6 @@ use log::checkpoint::{HIGH_WATERMARK, LOG_START, PER_LOG_CHECKPOINTS, RECOVERY_P
 use log::deletion_hold::DeletionKind;
 use log::{Log, LogError, RetentionLimits};
 use model::{AgreedTime, MetadataStatus, Millis, Offset};
-use removal::Retention;
 use replica::LeaderInput;
 
 use crate::maintenance::cleaner::size_limit;
@@ -317,7 +316,8 @@ fn apply_untiered_retention(
     {
         plane.trash.history.observe_codec(key.0, codec);
     }
-    let mut retention = Retention { waits_for_clock, ..plane.retention(key, &state.settings) };
+    let mut retention = plane.retention(key, &state.settings);
+    retention.clock_wait = waits_for_clock.then(|| plane.options.clock.lead_for(retention.longest_age()));
     if !applies || retention.limits == RetentionLimits::default() {
         return Ok(0);
     }

@@ -1,6 +1,6 @@
 //! Selects and erases entries to free disk space.
 //!
-//! Invariant: an entry is evicted only after it has received its segments, and by their size.
+//! Invariant: no segment is evicted while its log is deleting it.
 //! Invariant: the last records of an entry are evicted before a later entry that has them.
 
 use std::cell::LazyCell;
@@ -16,7 +16,10 @@ use removal::{Permit, Proposal, TrashedRecords};
 use super::remove::{self, Clearance};
 use super::segments::segment_file_suffixes;
 use super::{Entry, Trash, parts};
-use crate::segment::{LOG_SUFFIX, TRANSACTION_INDEX_SUFFIX, parse_name};
+use crate::segment::{DELETED_SUFFIX, LOG_SUFFIX, TRANSACTION_INDEX_SUFFIX, parse_name};
+
+/// The time in which a log deletes the segments of a new entry. A file that stays for longer must not stop the eviction.
+const DELETION_WAIT_MS: u64 = 30_000;
 
 impl Trash {
     /// Erases records from the `dirs` of one file system, by the rank and the time that `order` returns. `shortage` returns
@@ -34,13 +37,16 @@ impl Trash {
             }
         }
         parts::sort(&mut candidates);
-        let (mut selected, mut selected_bytes) = (BTreeMap::new(), 0);
+        let (mut selected, mut selected_bytes, mut in_logs) = (BTreeMap::new(), 0, BTreeMap::new());
         for part in candidates {
             let shortage_bytes = shortage(part.rank).saturating_sub(selected_bytes);
             let proposal = Proposal::Eviction { is_held: part.entry.is_held, shortage_bytes };
             let Some(permit) = proposal.permit() else { continue };
-            if part.end == part.entry.end && dirs[part.dir].awaits_segments(part.entry) {
-                continue;
+            let in_log =
+                in_logs.entry(&part.entry.path).or_insert_with(|| dirs[part.dir].first_in_log(part.entry));
+            if in_log.is_some_and(|it| it < part.end) {
+                // The next round can erase it, and no later part may give way meanwhile.
+                break;
             }
             selected_bytes += part.bytes;
             selected.insert(&part.entry.path, (part.dir, part.entry, part.end, permit));
@@ -57,15 +63,19 @@ impl Trash {
         evicted
     }
 
-    /// Whether the log still has a whole segment of `entry`. Without the entry, it would erase all of them at once.
-    fn awaits_segments(&self, entry: &Entry) -> bool {
-        let ends = |segments: Vec<(Offset, u64)>| {
-            let first = segments.iter().map(|(base, _)| *base).min();
-            segments.into_iter().map(|(base, _)| base).filter(move |base| Some(*base) > first)
-        };
-        entry.precedes_log()
-            && ends(self.live_segment_sizes(&entry.partition))
-                .any(|end| entry.start < end && end <= entry.end)
+    /// Returns the base offset of the first segment of `entry` that its log is about to delete. Until then, the entry may not
+    /// know its size, and erasing it frees no space.
+    fn first_in_log(&self, entry: &Entry) -> Option<Offset> {
+        let is_recent = self.context.now().get().abs_diff(entry.time.get()) < DELETION_WAIT_MS;
+        let dir =
+            (is_recent && entry.precedes_log()).then(|| self.log_dir.join(entry.partition.to_string()))?;
+        let files = self.disk().list(&dir).ok()?;
+        let mut live: Vec<Offset> = files.iter().filter_map(|it| parse_name(&it.name, LOG_SUFFIX)).collect();
+        live.sort();
+        let whole = live.windows(2).filter(|it| entry.start < it[1] && it[1] <= entry.end).map(|it| it[0]);
+        let retired =
+            files.iter().filter_map(|it| parse_name(it.name.strip_suffix(DELETED_SUFFIX)?, LOG_SUFFIX));
+        whole.chain(retired.filter(|it| *it < entry.end)).min()
     }
 
     /// Erases the segments of `entry` below `end`, and returns the entry as far as it had those records. After an error, they

@@ -94,7 +94,7 @@ impl Trash {
     }
 
     /// Returns the base offset and the size of each segment in the log of `partition`.
-    pub(super) fn live_segment_sizes(&self, partition: &TopicPartition) -> Vec<(Offset, u64)> {
+    fn live_segment_sizes(&self, partition: &TopicPartition) -> Vec<(Offset, u64)> {
         let dir = self.log_dir.join(partition.to_string());
         let measure =
             |name: &str| Some((parse_name(name, LOG_SUFFIX)?, self.disk().file_len(&dir.join(name)).ok()?));

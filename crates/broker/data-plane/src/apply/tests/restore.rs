@@ -44,6 +44,7 @@ fn delete_new_record(harness: &Harness, prepare: impl FnOnce()) {
     let disposal = Disposal::Trash(Reason::new(TrashCause::FollowedLeader, ""));
     log.advance_start_offset(log.end_offset(), &disposal).expect("no fault");
     log.delete_segments_below_start().expect("no fault");
+    harness.data.plane.schedule_deletes(&mut state);
 }
 
 fn restore(leader: i32) -> MetadataRecord {

@@ -394,6 +394,8 @@ fn cleanable_range_respects_the_compaction_lags() {
         "the checkpoint belongs to another log"
     );
     let lag_min = CompactionConfig { lag_min: Duration::from_millis(10), ..RULES };
+    assert_eq!(describe(&mut log, lag_min, None, end, 12), "0..6 0/3 ", "all have arrived before the lag");
+    log.segments.iter_mut().for_each(|it| it.appended_at = None);
     assert_eq!(describe(&mut log, lag_min, None, end, 12), "0..2 0/1 ");
     assert_eq!(describe(&mut log, lag_min, None, end, 13), "0..4 0/2 ");
     let lag_max = CompactionConfig { lag_max: Some(Duration::from_millis(10)), ..RULES };

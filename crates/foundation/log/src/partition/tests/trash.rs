@@ -101,7 +101,16 @@ fn write_migrated_log(change: impl FnOnce(&MemDisk)) -> MemDisk {
     })
 }
 
+/// Evicts like a broker, which first removes the files that the log has deleted.
 fn evict(trash: &Trash, bytes: u64) -> Vec<Entry> {
+    let files = trash.disk().list(Path::new(DIR)).unwrap_or_default();
+    for file in files.iter().filter(|it| it.name.ends_with(".deleted")) {
+        trash.disk().remove_file(&Path::new(DIR).join(&file.name)).expect("no fault");
+    }
+    evict_at_once(trash, bytes)
+}
+
+fn evict_at_once(trash: &Trash, bytes: u64) -> Vec<Entry> {
     let order = |it: &Entry, records| {
         let (is_reported, time) = (it.reason.cause.is_unrequested(), AgreedTime::exact(it.time));
         EvictionEvidence { reason: &it.reason, removed: it.time, is_reported, time }.order(records)
@@ -294,6 +303,7 @@ fn eviction_erases_only_the_first_segments_of_an_entry_and_the_others_return() {
         let (mut log, trash) = open_at(&disk, 0).expect("no fault");
         log.delete_segments_below(Offset::new(4), &because(TrashCause::RecordsDeleted)).expect("no fault");
         log.close().expect("no fault");
+        evict(&trash, 0);
         disk.set_capacity(is_full.then(|| disk.used_bytes()));
         let evicted = evict(&trash, 1);
         assert_eq!(
@@ -311,11 +321,15 @@ fn eviction_erases_only_the_first_segments_of_an_entry_and_the_others_return() {
 }
 
 #[test]
-fn an_entry_is_not_evicted_before_it_has_received_its_segments() {
-    let (mut log, trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
-    log.advance_start_offset(Offset::new(4), &because(TrashCause::RecordsDeleted)).expect("no fault");
+fn a_segment_is_not_evicted_while_its_log_has_a_link_of_it() {
+    let disk = write_log(|_| ());
+    let (mut log, trash) = open_at(&disk, 0).expect("no fault");
+    log.delete_segments_below(Offset::new(4), &because(TrashCause::RecordsDeleted)).expect("no fault");
+    let (retired, live) = (path(0, ".log.deleted"), path(0, ".log"));
+    assert_eq!(evict_at_once(&trash, 1), []);
+    disk.rename(&retired, &live).expect("it exists");
     assert_eq!(evict(&trash, 1), []);
-    log.delete_segments_below_start().expect("no fault");
+    disk.remove_file(&live).expect("it exists");
     evict(&trash, 1);
     assert_eq!(describe(&trash), ["records-deleted 2..4 138"]);
 }
@@ -325,6 +339,7 @@ fn segments_that_cannot_be_erased_stay_listed_and_do_not_count_as_freed() {
     let disk = write_log(|_| ());
     let (mut log, trash) = open_at(&disk, 0).expect("no fault");
     log.delete_segments_below(Offset::new(4), &because(TrashCause::RecordsDeleted)).expect("no fault");
+    evict(&trash, 0);
     disk.set_read_only(true);
     assert_eq!((evict(&trash, 1), trash.take_erased_bytes()), (Vec::new(), 0));
     assert_eq!(describe(&trash), ["records-deleted 0..4 276"]);
