@@ -277,6 +277,10 @@ fn by_follower(records: Records, rules: &FollowerRules<'_>, evidence: &Evidence)
     let is_uploaded = exceeds_local && *remote_copy == RemoteCopy::Complete;
     let reason = match by_retention(&records.on_leader(&retention.limits), retention, evidence) {
         Decision::Erase(_) => return ERASE,
+        // The command has removed them by any clock.
+        Decision::Trash(reason) if *is_requested && reason.cause == TrashCause::ClockInDoubt => {
+            Reason::new(TrashCause::FollowedLeader, "").kept_by(retention.settled())
+        }
         Decision::Trash(reason) => reason,
         Decision::Wait(WaitReason::Retained) if *remote_copy == RemoteCopy::Incomplete => {
             Reason::new(TrashCause::FollowedLeader, RemoteCopy::INCOMPLETE_DETAIL)

@@ -287,6 +287,11 @@ fn a_follower_erases_only_what_its_own_evaluation_explains() {
         ),
         (aged(HOUR), FollowerRules { is_requested: true, ..tiered.clone() }, "followed-leader"),
         (aged(HOUR), tiered, "unconfirmed"),
+        (
+            aged(2 * HOUR),
+            FollowerRules { is_requested: true, ..rules(Some(HOUR), None) },
+            "erase followed-leader unconfirmed unconfirmed",
+        ),
         (aged(HOUR), uploaded.clone(), "erase erase erase unconfirmed"),
         (
             aged(HOUR),

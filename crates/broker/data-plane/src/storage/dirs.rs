@@ -124,6 +124,7 @@ impl LogDirs {
         file_system.evict(&mut state, self, trash, claims, now);
         state.has_only_claimed = false;
         self.space.measure_dirs(self.disk.as_ref(), file_system.dirs.iter().copied());
+        file_system.dirs.iter().for_each(|dir| self.space.note_eviction(*dir));
     }
 
     /// Checks that a producer may append in directory `dir`. A burst can use up the free space between two

@@ -83,6 +83,7 @@ struct DirSpace {
     pending: AtomicU64,
     total: AtomicI64,
     level: AtomicU8,
+    is_short: AtomicBool,
     cordoned: AtomicBool,
 }
 
@@ -97,6 +98,7 @@ impl DiskSpace {
             pending: AtomicU64::new(0),
             total: AtomicI64::new(i64::MAX),
             level: AtomicU8::new(SpaceLevel::Enough as u8),
+            is_short: AtomicBool::new(false),
             cordoned: AtomicBool::new(false),
         };
         Self {
@@ -180,10 +182,16 @@ impl DiskSpace {
         })
     }
 
-    /// Whether `dir` is nearly full, or so far below its eviction threshold that the trash has no more space to give.
+    /// Whether `dir` was close to its reserve after the last eviction, so that the trash has no more space to give.
     pub fn is_short(&self, dir: usize) -> bool {
-        let is_close = |it: &DirSpace| it.free() < self.plausible_reserve(it).saturating_mul(3) / 2;
-        self.is_nearly_full(dir) || self.dirs.get(dir).is_some_and(is_close)
+        self.dirs.get(dir).is_some_and(|dir| dir.is_short.load(Ordering::Relaxed))
+    }
+
+    /// Updates [`Self::is_short`]. Call it after an eviction and a measurement, because a burst of writes looks the same.
+    pub fn note_eviction(&self, dir: usize) {
+        let dir = &self.dirs[dir];
+        let usable = dir.free().saturating_add_unsigned(dir.pending.load(Ordering::Relaxed));
+        dir.is_short.store(usable < self.plausible_reserve(dir).saturating_mul(3) / 2, Ordering::Relaxed);
     }
 
     /// Sets the space of deleted files that the file system of directory `dir` has not freed yet.

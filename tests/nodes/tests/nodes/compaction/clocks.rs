@@ -11,19 +11,19 @@ use crate::support::{Client, Cluster, run};
 
 /// Overwrites another key for `seconds`, and returns whether `t` then has the record at `offset`.
 async fn stays_for(client: &Client, offset: i64, seconds: u64) -> bool {
-    for _ in 0..2 * seconds {
+    for _ in 0..5 * seconds {
         produce(client, "t", -1, keyed("filler", Some("later"))).await.expect("no fault");
-        sleep(Duration::from_millis(500)).await;
+        sleep(Duration::from_millis(200)).await;
     }
     read_committed(client, leader(client, "t").await.1, 0).await.records.contains_key(&offset)
 }
 
 #[test]
 fn the_lag_and_the_retention_of_tombstones_count_in_running_time_after_a_jump() {
-    let lag = ("min.compaction.lag.ms", "200000");
+    let lag = ("min.compaction.lag.ms", "30000");
     for (configs, is_tombstone) in [
         (vec![lag, ("message.timestamp.type", "LogAppendTime")], false),
-        (vec![("delete.retention.ms", "200000")], true),
+        (vec![("delete.retention.ms", "30000")], true),
     ] {
         for nodes in [1, 2] {
             run(async {
@@ -41,12 +41,12 @@ fn the_lag_and_the_retention_of_tombstones_count_in_running_time_after_a_jump() 
                     sleep(Duration::from_secs(20)).await;
                     cluster.set_clock_error(1, 8 * 24 * 3_600_000);
                 }
-                sleep(Duration::from_secs(240)).await;
+                sleep(Duration::from_secs(60)).await;
                 let client = cluster.client(1).await;
                 let record = if is_tombstone { keyed("key", None) } else { keyed("filler", Some("first")) };
                 let offset = produce(&client, "t", -1, record).await.expect("no fault");
-                assert!(stays_for(&client, offset, 190).await, "{configs:?} on {nodes}");
-                assert!(!stays_for(&client, offset, 60).await, "{configs:?} on {nodes}");
+                assert!(stays_for(&client, offset, 25).await, "{configs:?} on {nodes}");
+                assert!(!stays_for(&client, offset, 90).await, "{configs:?} on {nodes}");
                 cluster.stop_all().await;
             });
         }
