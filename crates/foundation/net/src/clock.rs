@@ -39,8 +39,8 @@ pub trait Clock: Send + Sync + 'static {
         self.agreed_for(retention)
     }
 
-    /// Returns a distance by which all stamps of the last `period` of running time are ahead of the confirmed time, as after a
-    /// jump that is still in doubt. It gives the age of data that this node has stamped, but not that of other timestamps.
+    /// Returns a distance by which all stamps of the last `period` of running time are ahead of the confirmed time for that period,
+    /// as while a clock is in doubt. It gives the age of data that this node has stamped, but not that of other timestamps.
     fn lead_for(&self, _period: Duration) -> Duration {
         Duration::ZERO
     }

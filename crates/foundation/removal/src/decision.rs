@@ -173,8 +173,7 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
     if evidence.metadata == MetadataStatus::Stale {
         return Decision::Wait(WaitReason::StaleMetadata);
     }
-    // An operator who shortens the retention needs the space.
-    if let (Some(lead), None) = (retention.clock_wait, &retention.change)
+    if let Some(lead) = retention.clock_wait
         && !limits.remove(records, records.by_own_clock(time.confirmed, lead, limits.age))
     {
         return RETAIN;

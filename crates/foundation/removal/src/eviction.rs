@@ -32,6 +32,8 @@ pub struct TrashedRecords {
     pub newest: Option<Timestamp>,
     /// The least size that their log would have after them.
     pub bytes_after: u64,
+    /// Whether a later command would have deleted them.
+    pub is_deleted: bool,
 }
 
 /// A broker's current knowledge of a trash entry.
@@ -59,7 +61,9 @@ impl EvictionEvidence<'_> {
     /// one is the more likely to be undone.
     pub fn order(&self, records: TrashedRecords) -> (EvictionRank, Timestamp) {
         let is_early = self.reason.kept_by.is_some_and(|limits| self.keeps(limits, records));
-        (self.rank(is_early), as_confirmed(self.removed, self.time))
+        let highest =
+            if is_early && records.is_deleted { EvictionRank::Requested } else { EvictionRank::Reported };
+        (self.rank(is_early).min(highest), as_confirmed(self.removed, self.time))
     }
 
     fn rank(&self, is_early: bool) -> EvictionRank {
@@ -116,7 +120,11 @@ mod tests {
             is_reported: cause.is_unrequested(),
             time: AgreedTime { confirmed, presumed: ahead, stamp: ahead },
         };
-        let (rank, time) = evidence.order(TrashedRecords { newest: newest.map(Timestamp::new), bytes_after });
+        let (rank, time) = evidence.order(TrashedRecords {
+            newest: newest.map(Timestamp::new),
+            bytes_after,
+            is_deleted: false,
+        });
         assert_eq!(time.get(), 990);
         rank
     }

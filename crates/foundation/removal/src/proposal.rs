@@ -281,6 +281,12 @@ impl Reason {
         self.kept_by.is_some() && self.cause != TrashCause::FollowedLeader
     }
 
+    /// Whether a command has deleted the records, and with them all earlier ones of their log.
+    pub fn is_deletion(&self) -> bool {
+        matches!(self.cause, TrashCause::RecordsDeleted | TrashCause::TopicDeleted)
+            || self.detail.flag == Some(DetailFlag::Requested)
+    }
+
     /// Adds the retention limits that removed the records.
     #[must_use]
     pub fn with_limits(mut self, limits: RetentionLimits) -> Self {

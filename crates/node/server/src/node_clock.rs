@@ -13,6 +13,7 @@
 pub(crate) mod file;
 mod reference;
 mod samples;
+mod stamps;
 mod steps;
 mod tracker;
 
@@ -184,6 +185,7 @@ impl NodeClock {
             self.expires_from.store(reading.now.after(RESUME_WAIT).get(), Ordering::Relaxed);
         }
         let result = change(&mut state, reading);
+        state.tracker.note_stamp(reading);
         for (word, value) in self.reference.iter().zip(state.tracker.reference().pack()) {
             word.store(value, Ordering::Relaxed);
         }
@@ -246,8 +248,11 @@ impl Clock for NodeClock {
     }
 
     fn lead_for(&self, period: Duration) -> Duration {
-        let reading = read(self.machine.as_ref());
-        self.state().tracker.lead_for(period, reading)
+        // Read first, so that a pause lowers the result.
+        let earliest = self.state().tracker.earliest_stamp(period, self.now());
+        let time = self.agreed_for(period);
+        let lead_ms = earliest.filter(|_| time.is_known()).map_or(0, |it| it.get() - time.confirmed.get());
+        Duration::from_millis(u64::try_from(lead_ms).unwrap_or(0))
     }
 
     fn is_behind_cluster(&self) -> bool {

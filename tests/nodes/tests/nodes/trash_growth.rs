@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use private_rpc::diagnosis::fault_kind;
+use private_rpc::diagnosis::{TrashEntry, fault_kind};
 use private_rpc::operations::DescribeNode;
 use tokio::time::sleep;
 use wire::list_offsets::EARLIEST;
 
 use crate::full_disks::{SMALL, large, set_free_space};
+use crate::restored_offsets::delete;
 use crate::support::records::{configure, create_on, delete_records, offset_at, produce, wait_for_isr};
 use crate::support::{Client, Cluster, run, trash};
 
@@ -45,6 +46,10 @@ async fn write(client: &Client, name: &str, offsets: impl Iterator<Item = i64>) 
     }
 }
 
+fn first_offset(entries: &[TrashEntry], topic: &str) -> Option<i64> {
+    entries.iter().filter(|it| it.topic == topic).map(|it| it.start_offset).min()
+}
+
 #[test]
 fn records_in_doubt_stay_on_a_small_disk_until_it_needs_their_space() {
     run(async {
@@ -76,6 +81,30 @@ fn a_log_that_delete_records_limits_keeps_them_on_a_large_disk_too() {
         assert_eq!(offset_at(&client, "busy", EARLIEST).await, 5);
         cluster.stop_all().await;
     });
+}
+
+#[test]
+fn records_in_doubt_give_way_first_once_a_command_would_have_deleted_them() {
+    for deletes_topic in [true, false] {
+        run(async {
+            let (mut cluster, client) = start(1, 1_000).await;
+            cluster.set_clock_error(1, EIGHT_DAYS_MS);
+            sleep(Duration::from_secs(10)).await;
+            // It is the smaller log.
+            if deletes_topic {
+                delete(&client, "orders").await;
+            } else {
+                write(&client, "orders", 30..32).await;
+                delete_records(&client, "orders", 31, 5_000).await;
+            }
+            sleep(Duration::from_secs(40)).await;
+            set_free_space(&cluster, 1, THRESHOLD - 100_000).await;
+            let entries = trash::entries(&client).await;
+            assert_eq!(first_offset(&entries, "busy"), Some(0));
+            assert!(first_offset(&entries, "orders") > Some(0), "{entries:?}");
+            cluster.stop_all().await;
+        });
+    }
 }
 
 #[test]
@@ -123,9 +152,8 @@ fn the_largest_log_gives_way_first_among_those_that_one_change_has_emptied() {
         // The earlier retention would have kept all of these, as it would the overwritten records of a compacted topic.
         write(&client, "busy", 45..145).await;
         let entries = trash::entries(&client).await;
-        let start = |name| entries.iter().filter(|it| it.topic == name).map(|it| it.start_offset).min();
-        assert_eq!(start("orders"), Some(0));
-        assert!(start("busy") > Some(45), "{entries:?}");
+        assert_eq!(first_offset(&entries, "orders"), Some(0));
+        assert!(first_offset(&entries, "busy") > Some(45), "{entries:?}");
         cluster.stop_all().await;
     });
 }

@@ -29,7 +29,7 @@ impl ClockWait {
     }
 
     /// Whether a replica has a [`removal::Retention::clock_wait`].
-    pub fn applies_to(&self, plane: &PlaneState, state: &PartitionState) -> bool {
+    pub fn applies_to(&self, plane: &PlaneState, partition: &Partition, state: &PartitionState) -> bool {
         let (space, dir) = (&plane.dirs.space, state.dir);
         // Neither a full disk nor one clock that is behind may stop retention.
         if space.is_short(dir) || plane.options.clock.is_behind_cluster() {
@@ -38,6 +38,7 @@ impl ClockWait {
         let start_reason = state.log.as_ref().and_then(|log| log.start_reason());
         // A client may begin to delete records later, so all logs wait on a disk that cannot hold them twice.
         state.settings.topic.cleanup.compact
+            || removal::is_purged_routinely(partition.name.topic.as_str())
             || matches!(start_reason, Some(TrashCause::RecordsDeleted | TrashCause::FollowedLeader))
             || space.spare_bytes(dir) < plane.dirs.on_file_system_of(dir).map(|it| self.sizes[it]).sum()
     }

@@ -254,7 +254,7 @@ fn apply_retention_to(plane: &PlaneState, partition: &Partition, time: AgreedTim
         tracing::warn!(partition = %partition.name, "retention is paused, because the topic has lost remote.storage.enable; run `kastle doctor`");
         Ok(0)
     } else {
-        let waits_for_clock = waits.applies_to(plane, &state);
+        let waits_for_clock = waits.applies_to(plane, partition, &state);
         apply_untiered_retention(plane, partition.key, &mut state, waits_for_clock)
     };
     // The plan is left over if retention no longer applies, as after a leader change.

@@ -78,10 +78,16 @@ impl Trash {
             let all = trashed.map(|it| (it.start, it.bytes)).chain(live.iter().copied());
             all.filter(|(start, _)| *start >= entry.end).map(|(_, bytes)| bytes).sum()
         };
-        let mut by_entry: Vec<_> = entries
-            .iter()
-            .map(|it| split(dir, it, if is_limited(it) { bytes_after(it) } else { 0 }, order))
-            .collect();
+        let is_deleted = |entry: &Entry| {
+            let is_later = |it: &&Entry| it.topic_id == entry.topic_id && it.end >= entry.end;
+            entries.iter().filter(is_later).any(|it| it.reason.is_deletion())
+        };
+        let facts = |entry: &Entry| TrashedRecords {
+            newest: None,
+            bytes_after: if is_limited(entry) { bytes_after(entry) } else { 0 },
+            is_deleted: entry.reason.is_shared_by_logs() && is_deleted(entry),
+        };
+        let mut by_entry: Vec<_> = entries.iter().map(|it| split(dir, it, facts(it), order)).collect();
         let ranks: Vec<_> =
             by_entry.iter().filter_map(|it| it.last()).map(|it| (it.rank, it.entry)).collect();
         for (parts, (own, entry)) in by_entry.iter_mut().zip(&ranks) {
@@ -102,16 +108,16 @@ impl Trash {
     }
 }
 
-/// Returns the parts of `entry`, whose log has `later_bytes` after it. None has a lower rank than an earlier one.
+/// Returns the parts of `entry`, which as a whole has these `facts`. None has a lower rank than an earlier one.
 fn split<'a, R: Copy + Ord>(
     dir: usize,
     entry: &'a Entry,
-    later_bytes: u64,
+    facts: TrashedRecords,
     order: &impl Fn(&Entry, TrashedRecords) -> (R, Timestamp),
 ) -> Vec<Part<'a, R>> {
     let (mut parts, mut rest) = (Vec::<Part<'a, R>>::new(), entry.bytes);
     let mut add = |end, bytes, newest, bytes_after| {
-        let (rank, time) = order(entry, TrashedRecords { newest, bytes_after });
+        let (rank, time) = order(entry, TrashedRecords { newest, bytes_after, ..facts });
         let rank = parts.last().map_or(rank, |previous| previous.rank.max(rank));
         parts.push(Part { dir, entry, end, bytes, rank, time, remaining_bytes: bytes });
     };
@@ -119,9 +125,9 @@ fn split<'a, R: Copy + Ord>(
         entry.segment_ends.iter().filter(|(end, _)| entry.start < **end && **end < entry.end)
     {
         rest = rest.saturating_sub(segment.bytes);
-        add(*end, segment.bytes, segment.newest, later_bytes + rest);
+        add(*end, segment.bytes, segment.newest, facts.bytes_after + rest);
     }
     let newest = entry.segment_ends.range(entry.end..).next().and_then(|(_, it)| it.newest);
-    add(entry.end, rest.max(OVERHEAD_BYTES), newest, later_bytes);
+    add(entry.end, rest.max(OVERHEAD_BYTES), newest, facts.bytes_after);
     parts
 }

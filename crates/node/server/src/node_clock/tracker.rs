@@ -20,6 +20,7 @@ use model::{Millis, Timestamp};
 
 use super::reference::{Reading, Reference, TOLERANCE_MS, Trust, agree, offset_of, time_at};
 use super::samples::Median;
+use super::stamps::StampHistory;
 use super::steps::{ClockSteps, DOWNTIMES_MAX, Jump, STEPS_MAX};
 
 /// The time in which all running nodes reach a new active controller.
@@ -76,8 +77,7 @@ pub(super) struct TimeTracker {
     /// The smallest difference of the wall clock from the reference since they began to differ. A further jump gets its
     /// own period afterwards.
     jump: Jump,
-    /// The start of the current dispute, or the last change of its later clock.
-    disputed_since: Millis,
+    stamps: StampHistory,
     steps: ClockSteps<STEPS_MAX>,
     downtimes: ClockSteps<DOWNTIMES_MAX>,
     last_tick: Reading,
@@ -113,7 +113,7 @@ impl TimeTracker {
             accounted_offset: saved.is_some().then_some(offset),
             lagging_offset: None,
             jump: Jump::default(),
-            disputed_since: reading.now,
+            stamps: StampHistory::default(),
             steps: ClockSteps::default(),
             downtimes: ClockSteps::default(),
             last_tick: reading,
@@ -176,17 +176,14 @@ impl TimeTracker {
         self.steps.total_ms(period, reading.now).saturating_add(self.regained_ms(reading) + excess_ms)
     }
 
-    /// See [`net::Clock::lead_for`].
-    pub(super) fn lead_for(&self, period: Duration, reading: Reading) -> Duration {
-        let Reference { trust, offset, later } = self.reference;
-        let Jump { size_ms, age } = match trust {
-            Trust::Standalone => {
-                Jump { size_ms: self.jump.size_ms.min(reading.offset() - offset), ..self.jump }
-            }
-            Trust::Disputed => Jump { size_ms: later - offset, age: reading.now.since(self.disputed_since) },
-            Trust::Waiting | Trust::Cluster => Jump::default(),
-        };
-        Duration::from_millis(u64::try_from(size_ms).ok().filter(|_| age >= period).unwrap_or(0))
+    /// Notes the clock by which the node stamps data now.
+    pub(super) fn note_stamp(&mut self, reading: Reading) {
+        self.stamps.record(offset_of(self.reference.agreed(reading).stamp, reading.now), reading.now);
+    }
+
+    /// Returns the current time by the earliest clock that has stamped data in the last `period`, if the node has run that long.
+    pub(super) fn earliest_stamp(&self, period: Duration, now: Millis) -> Option<Timestamp> {
+        self.stamps.lowest_offset(period, now).map(|it| time_at(it, now))
     }
 
     /// Returns the downtime in the last `period` of running time that no other clocks have confirmed. It is limited, so that
@@ -324,9 +321,6 @@ impl TimeTracker {
         let size_ms = if gap_ms > DOWNTIME_MAX_MS { gap_ms.max(correction_ms) } else { correction_ms };
         self.steps.record(Jump { size_ms, age: Duration::ZERO }, now);
         (self.downtimes, self.lagging_offset) = (ClockSteps::default(), None);
-        if self.reference.trust != Trust::Disputed || !agree(self.reference.later, reference.later) {
-            self.disputed_since = now;
-        }
         self.adopt(reference);
         (self.compared_at, self.may_stamp, self.resumes_cluster_time) = (now, true, false);
     }

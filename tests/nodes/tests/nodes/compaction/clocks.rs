@@ -18,37 +18,54 @@ async fn stays_for(client: &Client, offset: i64, seconds: u64) -> bool {
     read_committed(client, leader(client, "t").await.1, 0).await.records.contains_key(&offset)
 }
 
-#[test]
-fn the_lag_and_the_retention_of_tombstones_count_in_running_time_after_a_jump() {
+/// Boots the nodes after a stop, with clocks that are these hours ahead.
+async fn restart(cluster: &mut Cluster, hours: &[i64]) {
+    let nodes = || (1..).zip(hours);
+    for (node, _) in nodes().collect::<Vec<_>>().into_iter().rev() {
+        cluster.stop(node).await;
+    }
+    for (node, hours) in nodes() {
+        cluster.set_clock_error(node, hours * 3_600_000);
+        cluster.boot(node).await;
+    }
+    sleep(Duration::from_secs(60)).await;
+}
+
+/// Checks node 1 after each of `starts`, which are the errors of all clocks in hours.
+fn check_running_time(starts: &[&[i64]]) {
     let lag = ("min.compaction.lag.ms", "30000");
     for (configs, is_tombstone) in [
         (vec![lag, ("message.timestamp.type", "LogAppendTime")], false),
         (vec![("delete.retention.ms", "30000")], true),
     ] {
-        for nodes in [1, 2] {
-            run(async {
-                let mut cluster = Cluster::start_configured(1, nodes, FREQUENT_CLEANING).await;
-                create_on(&cluster.client(1).await, "t", &[1], &[&COMPACTED[..], &configs].concat()).await;
-                if nodes == 2 {
-                    // After a long stop, nothing shows which of two clocks is right.
-                    cluster.stop(2).await;
-                    cluster.stop(1).await;
-                    cluster.set_clock_error(1, 2 * 3_600_000);
-                    cluster.set_clock_error(2, 8 * 24 * 3_600_000);
-                    cluster.boot(1).await;
-                    cluster.boot(2).await;
-                } else {
-                    sleep(Duration::from_secs(20)).await;
-                    cluster.set_clock_error(1, 8 * 24 * 3_600_000);
-                }
-                sleep(Duration::from_secs(60)).await;
-                let client = cluster.client(1).await;
-                let record = if is_tombstone { keyed("key", None) } else { keyed("filler", Some("first")) };
-                let offset = produce(&client, "t", -1, record).await.expect("no fault");
-                assert!(stays_for(&client, offset, 25).await, "{configs:?} on {nodes}");
-                assert!(!stays_for(&client, offset, 90).await, "{configs:?} on {nodes}");
-                cluster.stop_all().await;
-            });
-        }
+        run(async {
+            let mut cluster = Cluster::start_configured(1, starts[0].len() as i32, FREQUENT_CLEANING).await;
+            create_on(&cluster.client(1).await, "t", &[1], &[&COMPACTED[..], &configs].concat()).await;
+            sleep(Duration::from_secs(20)).await;
+            for hours in starts {
+                restart(&mut cluster, hours).await;
+            }
+            let client = cluster.client(1).await;
+            let record = if is_tombstone { keyed("key", None) } else { keyed("filler", Some("first")) };
+            let offset = produce(&client, "t", -1, record).await.expect("no fault");
+            assert!(stays_for(&client, offset, 25).await, "{configs:?}");
+            assert!(!stays_for(&client, offset, 90).await, "{configs:?}");
+            cluster.stop_all().await;
+        });
     }
+}
+
+#[test]
+fn a_single_node_compacts_on_time_after_two_long_downtimes() {
+    check_running_time(&[&[2], &[4]]);
+}
+
+#[test]
+fn two_nodes_compact_on_time_while_nothing_shows_which_clock_is_right() {
+    check_running_time(&[&[2, 200]]);
+}
+
+#[test]
+fn a_broker_whose_clock_is_behind_the_majority_compacts_on_time() {
+    check_running_time(&[&[-2, 0, 0]]);
 }

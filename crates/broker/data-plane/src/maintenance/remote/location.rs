@@ -37,6 +37,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Backoff between checks while the presence objects differ.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(4);
+/// The partitions that a starting cluster without a binding searches for the uploads of a copy.
+const FOLDERS_MAX: usize = 1_000;
 /// Time for the controller to commit the binding.
 const BIND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a starting broker to rule out a copy of the cluster, after which the wait is reported.
@@ -148,9 +150,39 @@ async fn check(
         exchange.reset(remote_logs);
     }
     verify(plane, remote_logs).await?;
-    let has_controller = plane.metadata_status(None) != MetadataStatus::Unconfirmed;
-    let lineage = has_controller.then(|| Lineage { location: bound_id(plane) });
+    let is_starting = !brokers.is_empty() && remote_logs.presence().ownership == Ownership::Unknown;
+    let lineage = match bound_id(plane) {
+        _ if plane.metadata_status(None) == MetadataStatus::Unconfirmed => None,
+        Some(id) => Some(Lineage::Bound(id)),
+        None if is_starting && has_foreign_uploads(plane, remote_logs).await? => Some(Lineage::SharedTopics),
+        None => Some(Lineage::Unrelated),
+    };
     Ok(exchange.run(remote_logs, plane.options.node, brokers, lineage).await?)
+}
+
+/// Whether a bound cluster has uploaded objects of the topics of this one, which is not bound.
+async fn has_foreign_uploads(plane: &PlaneState, remote_logs: &RemoteLogManager) -> io::Result<bool> {
+    if !remote_logs
+        .store
+        .list(&remote_logs.cluster_folder())
+        .await?
+        .iter()
+        .any(|it| it.ends_with(".location"))
+    {
+        return Ok(false);
+    }
+    let metadata = plane.options.published.get();
+    let mut topics: Vec<_> = metadata.image.topics().collect();
+    topics.sort_by_key(|it| !metadata.image.is_tiered(it.name.as_str()));
+    let folders = topics.iter().flat_map(|topic| {
+        topic.partitions().map(|(index, _)| remote_logs.objects(&topic.remote_folder(), index))
+    });
+    for objects in folders.take(FOLDERS_MAX).collect::<Vec<_>>() {
+        if objects.listing().await?.newest().is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Checks whether another storage with the marker has replaced the one that this broker used. Until [`watch`] has

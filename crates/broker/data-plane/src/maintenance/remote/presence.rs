@@ -5,7 +5,7 @@
 //! objects of that generation the broker finds. A peer with the same view has seen a recent write of this process, and
 //! this process has seen the response. A copy cannot show that, even if it is refreshed.
 //!
-//! The [`Lineage`] of the cluster follows the view.
+//! The ID of the location follows the view, for [`copies`].
 //!
 //! Invariant: a confirmation counts only while it is recent, its incarnation is live, and the storage has this process's
 //! last object.
@@ -22,7 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use config::uniform::TIERING_KEY;
 use metadata::Image;
-use model::{DirectoryId, IncarnationId, NodeId, is_planted, java_hash};
+use model::{IncarnationId, NodeId, is_planted, java_hash};
 use net::Chunk;
 use tokio::time::Instant;
 
@@ -65,8 +65,6 @@ pub struct Participant {
     id: NodeId,
     incarnation: IncarnationId,
     is_live: bool,
-    /// The first of its log directories.
-    directory: Option<DirectoryId>,
 }
 
 /// Maintains this broker's presence object, and compares it with those of its peers.
@@ -89,20 +87,15 @@ struct ObjectName<'a> {
     incarnation: IncarnationId,
     generation: u64,
     view: &'a str,
-    /// Empty if the process had no controller, or yields to a copy.
-    lineage: &'a str,
+    /// Empty if the process knew no location, had no controller, or yields to a copy.
+    location: &'a str,
 }
 
 /// Returns the brokers that take part, or none if `node` does not. Kafka and release 0.4 register no settings.
 pub fn participants(image: &Image, node: NodeId) -> Vec<Participant> {
     let tiered = image.brokers().filter(|it| it.settings.get(TIERING_KEY).is_some_and(|it| it == "true"));
     let all: Vec<_> = tiered
-        .map(|it| Participant {
-            id: it.id,
-            incarnation: it.incarnation,
-            is_live: !it.fenced,
-            directory: it.log_dirs.first().copied(),
-        })
+        .map(|it| Participant { id: it.id, incarnation: it.incarnation, is_live: !it.fenced })
         .collect();
     if all.iter().any(|it| it.id == node) { all } else { Vec::new() }
 }
@@ -189,13 +182,13 @@ impl<'a> ObjectName<'a> {
         let (broker, rest) = name.strip_suffix(SUFFIX)?.split_once('-')?;
         let (incarnation, rest) = rest.split_at_checked(INCARNATION_CHARS)?;
         let (generation, rest) = rest.strip_prefix('-')?.split_once('-')?;
-        let (view, lineage) = rest.split_at_checked(VIEW_CHARS)?;
+        let (view, location) = rest.split_at_checked(VIEW_CHARS)?;
         Some(Self {
             broker: NodeId::new(broker.parse().ok()?),
             incarnation: incarnation.parse().ok()?,
             generation: generation.parse().ok()?,
             view,
-            lineage,
+            location,
         })
     }
 }
@@ -205,8 +198,8 @@ impl Participant {
         format!("{}-{}-", self.id, self.incarnation)
     }
 
-    fn object(&self, generation: u64, view: &str, lineage: &str) -> String {
-        format!("{}{generation}-{view}{lineage}{SUFFIX}", self.prefix())
+    fn object(&self, generation: u64, view: &str, location: &str) -> String {
+        format!("{}{generation}-{view}{location}{SUFFIX}", self.prefix())
     }
 
     /// Returns this incarnation's objects in a listing.
@@ -215,7 +208,7 @@ impl Participant {
         names.iter().filter(move |it| it.starts_with(&prefix)).filter_map(|it| ObjectName::parse(it))
     }
 
-    /// Whether a listing has its object with this view, for any lineage.
+    /// Whether a listing has its object with this view, for any location.
     fn has_view(&self, names: &[String], generation: u64, view: &str) -> bool {
         self.objects(names).any(|it| it.generation == generation && it.view == view)
     }
@@ -273,9 +266,9 @@ impl PresenceExchange {
             }
             state.own_object.clone()
         };
-        let stated = lineage.as_ref().filter(|_| !copies::yields(&remote_logs.presence()));
-        let current =
-            own.object(self.generation, &view, &stated.map(|it| it.in_name_of(own)).unwrap_or_default());
+        let location =
+            lineage.as_ref().and_then(Lineage::location).filter(|_| !copies::yields(&remote_logs.presence()));
+        let current = own.object(self.generation, &view, location.unwrap_or_default());
         let is_written =
             if has_peers { previous.as_ref() == Some(&current) } else { names.contains(&current) };
         if !is_written {
@@ -367,7 +360,7 @@ mod tests {
     use crate::tests::TOPIC;
 
     pub(super) fn broker(id: i32) -> Participant {
-        Participant { id: NodeId::new(id), incarnation: TOPIC, is_live: true, directory: None }
+        Participant { id: NodeId::new(id), incarnation: TOPIC, is_live: true }
     }
 
     #[test]

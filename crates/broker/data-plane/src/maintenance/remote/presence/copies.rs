@@ -4,13 +4,13 @@
 //! the same object as a running original. So a process that finds one at startup writes no manifest until the other has had
 //! the time to join its generation.
 //!
-//! A process that yields to the other one omits the lineage from its objects, and so does not stop it. So does a process
+//! A process that yields to the other one omits the location from its objects, and so does not stop it. So does a process
 //! without a controller, which may be an isolated predecessor, and erases nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{DirectoryId, IncarnationId, NodeId, java_hash};
+use model::{IncarnationId, NodeId};
 use tokio::time::Instant;
 
 use super::{CONFIRMATION_AGE_MAX, ObjectName, Participant};
@@ -19,14 +19,15 @@ use crate::partitions::remote::{Ownership, PresenceState};
 /// The time that a running process gets to join the generation of a starting one. It includes two rounds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(9);
 
-/// The length of the hash of a directory ID in a name.
-const DIRECTORY_CHARS: usize = 8;
-
-/// What a cluster has in common with its copies, but not with another cluster that has the same ID: the ID of its location,
-/// or the log directory of a broker. A backup from before the first upload has only the directories.
-pub struct Lineage {
-    /// The ID of the location, if the cluster is bound.
-    pub location: Option<String>,
+/// What a cluster has in common with its copies, but not with another cluster that has the same ID.
+pub enum Lineage {
+    /// It is bound to the location with this ID.
+    Bound(String),
+    /// It is not bound, but its topics have remote objects, as in a backup from before the first upload. Any bound cluster may
+    /// be the original.
+    SharedTopics,
+    /// It has nothing in the storage.
+    Unrelated,
 }
 
 /// Observes the processes that are not registered.
@@ -50,33 +51,28 @@ pub fn yields(state: &PresenceState) -> bool {
 }
 
 impl Lineage {
-    /// Returns the text in the name of the object of `broker`.
-    pub(super) fn in_name_of(&self, broker: &Participant) -> String {
-        format!(
-            "{}{}",
-            directory_hash(broker.directory.unwrap_or_default()),
-            self.location.as_deref().unwrap_or_default()
-        )
+    /// Returns the ID of the location, if the cluster is bound.
+    pub(super) fn location(&self) -> Option<&str> {
+        match self {
+            Self::Bound(id) => Some(id),
+            Self::SharedTopics | Self::Unrelated => None,
+        }
     }
 
-    /// Returns the objects in a listing that have this lineage, and belong to none of the `brokers`.
+    /// Returns the objects in a listing that may have this lineage, and belong to none of the `brokers`.
     pub(super) fn unregistered<'a>(
         &self,
         brokers: &[Participant],
         names: &'a [String],
     ) -> Vec<ObjectName<'a>> {
-        let directories: Vec<String> =
-            brokers.iter().filter_map(|it| it.directory).map(directory_hash).collect();
-        let is_related = |(directory, location): (&str, &str)| {
-            self.location.as_deref() == Some(location) || directories.iter().any(|it| it == directory)
+        let is_related = |location: &str| match self {
+            Self::Bound(id) => id == location,
+            Self::SharedTopics => !location.is_empty(),
+            Self::Unrelated => false,
         };
-        let objects = names.iter().filter_map(|it| ObjectName::parse(it)).filter(|it| !it.is_of(brokers));
-        objects.filter(|it| it.lineage.split_at_checked(DIRECTORY_CHARS).is_some_and(is_related)).collect()
+        let objects = names.iter().filter_map(|it| ObjectName::parse(it));
+        objects.filter(|it| is_related(it.location) && !it.is_of(brokers)).collect()
     }
-}
-
-fn directory_hash(directory: DirectoryId) -> String {
-    format!("{:0DIRECTORY_CHARS$x}", java_hash(&directory.to_string()))
 }
 
 impl CopyDetector {
@@ -130,7 +126,7 @@ mod tests {
     /// Returns the ownership of broker 1 after two listings, and whether it has found a copy.
     fn observe(listings: [&[String]; 2]) -> (Ownership, bool) {
         let (mut detector, mut state) = (CopyDetector::default(), PresenceState::default());
-        let (brokers, lineage) = ([1, 2].map(broker), Lineage { location: Some("a-b".to_owned()) });
+        let (brokers, lineage) = ([1, 2].map(broker), Lineage::Bound("a-b".to_owned()));
         for (round, names) in (0..).zip(listings) {
             let listed_at = Instant::now() + 2 * round * RESPONSE_TIMEOUT;
             detector.observe(&mut state, brokers[0].id, &lineage.unregistered(&brokers, names), listed_at);
@@ -142,12 +138,12 @@ mod tests {
     fn only_a_running_process_that_is_not_registered_and_has_the_same_location_is_a_copy() {
         let other = |id| Participant { incarnation: IncarnationId::default(), ..broker(id) };
         for (process, location, second, expected) in [
-            (other(1), "0000beefa-b", 2, (Ownership::Unknown, true)),
-            (other(2), "0000beefa-b", 2, (Ownership::Unknown, true)),
-            (other(1), "0000beefa-b", 1, (Ownership::Established, false)),
+            (other(1), "a-b", 2, (Ownership::Unknown, true)),
+            (other(2), "a-b", 2, (Ownership::Unknown, true)),
+            (other(1), "a-b", 1, (Ownership::Established, false)),
             (other(1), "", 2, (Ownership::Established, false)),
-            (other(1), "0000beefcd", 2, (Ownership::Established, false)),
-            (broker(2), "0000beefa-b", 2, (Ownership::Established, false)),
+            (other(1), "cd", 2, (Ownership::Established, false)),
+            (broker(2), "a-b", 2, (Ownership::Established, false)),
         ] {
             let [first, second] = [1, second].map(|it| [process.object(it, "00000000", location)]);
             assert_eq!(observe([&first, &second]), expected, "{second:?}");
