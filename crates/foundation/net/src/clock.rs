@@ -45,8 +45,8 @@ pub trait Clock: Send + Sync + 'static {
         Duration::ZERO
     }
 
-    /// Whether the wall clock is behind a time on which a majority of the cluster's clocks agree.
-    fn is_behind_cluster(&self) -> bool {
+    /// Whether a majority of the cluster's clocks confirms the presumed time, so that no single clock can have set it.
+    fn has_majority(&self) -> bool {
         false
     }
 }

@@ -255,9 +255,8 @@ impl Clock for NodeClock {
         Duration::from_millis(u64::try_from(lead_ms).unwrap_or(0))
     }
 
-    fn is_behind_cluster(&self) -> bool {
-        let wall_offset = read(self.machine.as_ref()).offset();
-        self.state().tracker.kept_offset().is_some_and(|it| it - wall_offset > TOLERANCE_MS)
+    fn has_majority(&self) -> bool {
+        self.state().tracker.kept_offset().is_some()
     }
 }
 

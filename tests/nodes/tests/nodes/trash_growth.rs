@@ -46,6 +46,19 @@ async fn write(client: &Client, name: &str, offsets: impl Iterator<Item = i64>) 
     }
 }
 
+/// Restarts the cluster after a long stop. All clocks but that of node 1 are far ahead.
+async fn restart_with_later_peers(cluster: &mut Cluster, brokers: i32) -> Client {
+    for node in (1..=brokers).rev() {
+        cluster.stop(node).await;
+    }
+    for node in 1..=brokers {
+        cluster.set_clock_error(node, if node == 1 { DOWNTIME_MS } else { EIGHT_DAYS_MS });
+        cluster.boot(node).await;
+    }
+    sleep(Duration::from_secs(60)).await;
+    cluster.client(1).await
+}
+
 fn first_offset(entries: &[TrashEntry], topic: &str) -> Option<i64> {
     entries.iter().filter(|it| it.topic == topic).map(|it| it.start_offset).min()
 }
@@ -112,15 +125,7 @@ fn a_leader_waits_beside_one_later_clock_but_not_beside_a_majority() {
     for (brokers, start_offset) in [(2, 0), (3, 30)] {
         run(async {
             let (mut cluster, _) = start(brokers, 25).await;
-            for node in (1..=brokers).rev() {
-                cluster.stop(node).await;
-            }
-            for node in 1..=brokers {
-                cluster.set_clock_error(node, if node == 1 { DOWNTIME_MS } else { EIGHT_DAYS_MS });
-                cluster.boot(node).await;
-            }
-            sleep(Duration::from_secs(60)).await;
-            let client = cluster.client(1).await;
+            let client = restart_with_later_peers(&mut cluster, brokers).await;
             wait_for_isr(&client, "orders", &format!("1 {:?}", Vec::from_iter(1..=brokers))).await;
             assert_eq!(offset_at(&client, "orders", EARLIEST).await, start_offset);
             cluster.stop_all().await;
@@ -133,13 +138,31 @@ fn a_follower_that_needs_space_does_not_wait_for_its_leader() {
     run(async {
         let (mut cluster, client) = start(2, 25).await;
         create_on(&client, "new", &[2], &[SMALL[0], ("retention.ms", "-1")]).await;
-        for node in [1, 2] {
-            cluster.set_clock_error(node, EIGHT_DAYS_MS);
-        }
-        sleep(Duration::from_secs(30)).await;
+        let client = restart_with_later_peers(&mut cluster, 2).await;
         // Without the space of the other topics, the reserve would be reached after 225 batches.
         write(&cluster.client(2).await, "new", 0..250).await;
         assert_eq!(offset_at(&client, "orders", EARLIEST).await, 0);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn records_that_expired_during_a_downtime_give_way_before_a_deleted_topic() {
+    run(async {
+        let (mut cluster, client) = start(3, 100).await;
+        configure(&client, 2, "orders", "retention.ms", "-1").await;
+        for node in 1..=3 {
+            cluster.set_clock_error(node, EIGHT_DAYS_MS);
+        }
+        sleep(Duration::from_secs(60)).await;
+        delete(&client, "orders").await;
+        sleep(Duration::from_secs(5)).await;
+        for node in 1..=3 {
+            set_free_space(&cluster, node, THRESHOLD - 100_000).await;
+        }
+        let entries = trash::entries(&client).await;
+        assert_eq!(entries.iter().filter(|it| it.topic == "orders").count(), 3);
+        assert!(first_offset(&entries, "busy") > Some(0), "{entries:?}");
         cluster.stop_all().await;
     });
 }

@@ -31,8 +31,8 @@ impl ClockWait {
     /// Whether a replica has a [`removal::Retention::clock_wait`].
     pub fn applies_to(&self, plane: &PlaneState, partition: &Partition, state: &PartitionState) -> bool {
         let (space, dir) = (&plane.dirs.space, state.dir);
-        // Neither a full disk nor one clock that is behind may stop retention.
-        if space.is_short(dir) || plane.options.clock.is_behind_cluster() {
+        // A majority is most likely right, and its expired records must not displace the trash.
+        if space.is_short(dir) || plane.options.clock.has_majority() {
             return false;
         }
         let start_reason = state.log.as_ref().and_then(|log| log.start_reason());

@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 
 use locks::MutexGuard;
 use log::trash::Entry;
-use model::{Millis, Timestamp, TopicPartition};
+use model::{AgreedTime, Millis, Timestamp, TopicPartition};
 use removal::{DetailFlag, EvictionEvidence, EvictionRank, TrashedRecords};
 
 use crate::trash::{BrokerTrash, reported};
@@ -40,12 +40,13 @@ impl BrokerTrash {
     /// Returns the position of `records` of `entry` in the order of eviction, unless a restore claims them.
     pub fn eviction_order(&self, entry: &Entry, records: TrashedRecords) -> (EvictionRank, Timestamp) {
         let reason = &entry.reason;
-        let evidence = EvictionEvidence {
-            reason,
-            removed: entry.time,
-            is_reported: self.is_reported(entry),
-            time: self.clock.agreed_for(reason.kept_by.and_then(|it| it.age).unwrap_or_default()),
+        let time = match self.clock.agreed_for(reason.kept_by.and_then(|it| it.age).unwrap_or_default()) {
+            // After a downtime, records that have most likely expired must not displace a deleted topic.
+            time if self.clock.has_majority() => AgreedTime::exact(time.presumed),
+            time => time,
         };
+        let evidence =
+            EvictionEvidence { reason, removed: entry.time, is_reported: self.is_reported(entry), time };
         evidence.order(records)
     }
 

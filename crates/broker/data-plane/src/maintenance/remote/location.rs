@@ -15,7 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use config::alter::LOCATION_ID;
 use metadata::{ConfigResource, Image, ResourceKind};
-use model::{MetadataStatus, NodeId, Offset, TopicPartition, is_planted};
+use model::{MetadataStatus, NodeId, Offset, PartitionIndex, TopicPartition, is_planted};
 use net::Chunk;
 use removal::DetailFlag;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -172,12 +172,19 @@ async fn has_foreign_uploads(plane: &PlaneState, remote_logs: &RemoteLogManager)
         return Ok(false);
     }
     let metadata = plane.options.published.get();
-    let mut topics: Vec<_> = metadata.image.topics().collect();
-    topics.sort_by_key(|it| !metadata.image.is_tiered(it.name.as_str()));
-    let folders = topics.iter().flat_map(|topic| {
-        topic.partitions().map(|(index, _)| remote_logs.objects(&topic.remote_folder(), index))
-    });
-    for objects in folders.take(FOLDERS_MAX).collect::<Vec<_>>() {
+    let image = &metadata.image;
+    let deleted = image.deleted_topics().filter(|it| !it.remote_folder.is_empty());
+    let mut topics: Vec<_> = image.topics().collect();
+    topics.sort_by_key(|it| !image.is_tiered(it.name.as_str()));
+    let folders = deleted
+        .map(|it| (it.remote_folder.clone(), it.partitions.len()))
+        .chain(topics.iter().map(|it| (it.remote_folder(), it.partitions().count())));
+    let mut all = Vec::new();
+    for (folder, count) in folders {
+        let indexes = (0..).map(PartitionIndex::new).take(count.min(FOLDERS_MAX - all.len()));
+        all.extend(indexes.map(|index| remote_logs.objects(&folder, index)));
+    }
+    for objects in all {
         if objects.listing().await?.newest().is_some() {
             return Ok(true);
         }
