@@ -106,7 +106,8 @@ impl Records {
         lead: Duration,
         age: Option<Duration>,
     ) -> Timestamp {
-        let lead_ms = if age.is_some_and(|age| self.are_backdated(age)) { 0 } else { millis(lead) };
+        let is_late = |(arrived, age)| elapsed_ms(self.newest, arrived) > tolerance_ms(age);
+        let lead_ms = if self.arrived.zip(age).is_some_and(is_late) { 0 } else { millis(lead) };
         Timestamp::new(confirmed.get().saturating_add(lead_ms))
     }
 
