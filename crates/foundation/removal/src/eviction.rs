@@ -19,6 +19,8 @@ pub enum EvictionRank {
     Expired,
     /// Records that a command or a client's mistake removed.
     Requested,
+    /// Records that were removed early, before a command would have deleted them. Their consumer may have skipped them.
+    DeletedLater,
     /// Records that an operator is likely to restore.
     Reported,
     /// Entries that a restore needs. They are not evicted.
@@ -62,7 +64,7 @@ impl EvictionEvidence<'_> {
     pub fn order(&self, records: TrashedRecords) -> (EvictionRank, Timestamp) {
         let is_early = self.reason.kept_by.is_some_and(|limits| self.keeps(limits, records));
         let highest =
-            if is_early && records.is_deleted { EvictionRank::Requested } else { EvictionRank::Reported };
+            if is_early && records.is_deleted { EvictionRank::DeletedLater } else { EvictionRank::Reported };
         (self.rank(is_early).min(highest), as_confirmed(self.removed, self.time))
     }
 

@@ -115,9 +115,33 @@ fn records_in_doubt_give_way_first_once_a_command_would_have_deleted_them() {
             let entries = trash::entries(&client).await;
             assert_eq!(first_offset(&entries, "busy"), Some(0));
             assert!(first_offset(&entries, "orders") > Some(0), "{entries:?}");
+            // The command's own entry was evicted, but still counts.
+            cluster.stop(1).await;
+            cluster.boot(1).await;
+            cluster.ready(1).await;
+            sleep(Duration::from_secs(40)).await;
+            set_free_space(&cluster, 1, THRESHOLD - 50_000).await;
+            assert_eq!(first_offset(&trash::entries(&cluster.client(1).await).await, "busy"), Some(0));
             cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn a_backlog_that_a_wrong_clock_removed_outlasts_the_records_that_its_consumer_deletes() {
+    run(async {
+        let (mut cluster, client) = start(1, 1_000).await;
+        cluster.set_clock_error(1, EIGHT_DAYS_MS);
+        sleep(Duration::from_secs(10)).await;
+        write(&client, "orders", 30..60).await;
+        delete_records(&client, "orders", 60, 5_000).await;
+        sleep(Duration::from_secs(40)).await;
+        set_free_space(&cluster, 1, THRESHOLD - 100_000).await;
+        let entries = trash::entries(&client).await;
+        assert_eq!(first_offset(&entries, "orders"), Some(0));
+        assert!(!entries.iter().any(|it| it.topic == "orders" && it.start_offset == 30), "{entries:?}");
+        cluster.stop_all().await;
+    });
 }
 
 #[test]

@@ -60,7 +60,26 @@ impl Trash {
         for (dir, entry, end, permit) in selected.into_values() {
             evicted.extend(dirs[dir].erase_below(entry, end, permit));
         }
+        for dir in dirs {
+            dir.mark_deleted_later(&evicted);
+        }
         evicted
+    }
+
+    /// Marks the entries whose records the commands of the `evicted` ones would have deleted, so that they keep their rank.
+    fn mark_deleted_later(&self, evicted: &[Entry]) {
+        let mut entries = self.lock();
+        for later in evicted {
+            let of_partition =
+                entries.range_mut((later.partition.clone(), String::new())..).map(|(_, it)| it);
+            let of_partition = of_partition.take_while(|it| it.partition == later.partition);
+            for entry in of_partition.filter(|it| !it.is_deleted_later && it.is_deleted_by(later)) {
+                entry.is_deleted_later = true;
+                if let Err(error) = entry.write(self.disk(), &entry.path) {
+                    tracing::warn!(path = %entry.path.display(), %error, "cannot update a trash entry");
+                }
+            }
+        }
     }
 
     /// Returns the base offset of the first segment of `entry` that its log is about to delete. Until then, the entry may not

@@ -78,14 +78,10 @@ impl Trash {
             let all = trashed.map(|it| (it.start, it.bytes)).chain(live.iter().copied());
             all.filter(|(start, _)| *start >= entry.end).map(|(_, bytes)| bytes).sum()
         };
-        let is_deleted = |entry: &Entry| {
-            let is_later = |it: &&Entry| it.topic_id == entry.topic_id && it.end >= entry.end;
-            entries.iter().filter(is_later).any(|it| it.reason.is_deletion())
-        };
         let facts = |entry: &Entry| TrashedRecords {
             newest: None,
             bytes_after: if is_limited(entry) { bytes_after(entry) } else { 0 },
-            is_deleted: entry.reason.is_shared_by_logs() && is_deleted(entry),
+            is_deleted: entry.is_deleted_later || entries.iter().any(|it| entry.is_deleted_by(it)),
         };
         let mut by_entry: Vec<_> = entries.iter().map(|it| split(dir, it, facts(it), order)).collect();
         let ranks: Vec<_> =
