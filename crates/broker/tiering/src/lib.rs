@@ -34,7 +34,7 @@ mod trash;
 pub use content::first_difference;
 pub use copy::SegmentCopy;
 pub use gap::{Gap, LogStart};
-pub use listing::{IncompleteListing, Listing, RECOVER, SENTINEL};
+pub use listing::{BINDING_PREFIX, IncompleteListing, Listing, RECOVER, SENTINEL};
 pub use manifest::{Manifest, RemoteEpochs, RemoteSegment, RemoteTrashEntry, Removal, TrashNote};
 pub use plan::{InactiveSegment, LocalLog, RemoteRetention, UploadBacklog, UploadPolicy};
 pub use rebuild::RecoveredSegment;

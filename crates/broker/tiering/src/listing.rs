@@ -18,6 +18,8 @@ use crate::names::{ManifestGeneration, ObjectName, SegmentId};
 pub const SENTINEL: &str = "end-of-listing";
 /// An object that an operator creates to have the manifest rebuilt from the segments.
 pub const RECOVER: &str = "recover";
+/// Starts the name of an empty object that ends with the location ID of the cluster that uses the folder.
+pub const BINDING_PREFIX: &str = "binding-";
 
 /// Unnamed segments kept per base offset. Each leader that fails during an upload can leave one.
 const ORPHANS_PER_OFFSET_MAX: usize = 2;
@@ -28,6 +30,7 @@ pub struct Listing {
     manifests: BTreeSet<ManifestGeneration>,
     trash_notes: BTreeSet<ManifestGeneration>,
     segments: BTreeSet<SegmentId>,
+    bindings: BTreeSet<String>,
     has_sentinel: bool,
     requests_recovery: bool,
 }
@@ -47,6 +50,7 @@ impl Listing {
                 Ok(ObjectName::Segment(id)) => drop(listing.segments.insert(id)),
                 Err(_) => {
                     listing.trash_notes.extend(ManifestGeneration::of_trash_name(name));
+                    listing.bindings.extend(name.strip_prefix(BINDING_PREFIX).map(str::to_owned));
                     listing.has_sentinel |= name == SENTINEL;
                     listing.requests_recovery |= name == RECOVER;
                 }
@@ -69,6 +73,11 @@ impl Listing {
     /// The segments, by base offset.
     pub fn segments(&self) -> &BTreeSet<SegmentId> {
         &self.segments
+    }
+
+    /// The location IDs of the clusters that have bound the folder. Releases before 0.5 bind none.
+    pub fn bindings(&self) -> &BTreeSet<String> {
+        &self.bindings
     }
 
     /// Whether an operator has created [`RECOVER`].

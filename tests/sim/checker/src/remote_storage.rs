@@ -108,7 +108,11 @@ fn is_listed(name: &str, newest: ManifestGeneration, manifest: &Manifest) -> boo
             other == newest || other == ManifestGeneration::announcement(newest.epoch)
         }
         Ok(ObjectName::Segment(id)) => manifest.contains(id),
-        Err(_) => name == tiering::SENTINEL || name == newest.trash_name(),
+        Err(_) => {
+            name == tiering::SENTINEL
+                || name.starts_with(tiering::BINDING_PREFIX)
+                || name == newest.trash_name()
+        }
     }
 }
 

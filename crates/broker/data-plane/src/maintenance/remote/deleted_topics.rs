@@ -136,10 +136,10 @@ async fn clear(
     deletion: &FolderDeletion,
 ) -> Result<(), LocationError> {
     let folder = &deletion.folder;
+    let folders: Vec<_> =
+        deletion.epochs.iter().map(|(index, _)| remote_logs.objects(folder, *index)).collect();
     // In a wrong location the deletion would succeed, and never be retried in the right one.
-    location::verify(plane, remote_logs).await?;
-    location::wait_until_established(plane, remote_logs).await?;
-    location::require_sole_cluster(remote_logs)?;
+    location::require_for_deletion(plane, remote_logs, &folders).await?;
     if may_have_later_leader(remote_logs, deletion).await? {
         tracing::warn!(
             folder,
@@ -149,8 +149,7 @@ async fn clear(
     }
     let (mut kept_count, mut expired) = (0, Vec::new());
     if !deletion.is_purged {
-        for &(index, _) in &deletion.epochs {
-            let objects = remote_logs.objects(folder, index);
+        for objects in folders {
             let (kept, others) = split_segments(&objects).await?;
             kept_count += kept.len();
             expired.push((objects, others));

@@ -6,6 +6,10 @@
 //!
 //! A copy of the location has the marker too. [`presence`] detects it.
 //!
+//! Each partition's folder has the ID too. A backup from before the first upload takes it from there, so that all copies of a
+//! cluster have one ID.
+//!
+//! Invariant: nothing is written to or deleted from a folder with another ID.
 //! Invariant: in a bound cluster, nothing is committed to or deleted from a location without the marker.
 
 use std::collections::BTreeSet;
@@ -14,18 +18,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use config::alter::LOCATION_ID;
+use futures_util::future::try_join_all;
 use metadata::{ConfigResource, Image, ResourceKind};
 use model::{MetadataStatus, NodeId, Offset, PartitionIndex, TopicPartition, is_planted};
 use net::Chunk;
 use removal::DetailFlag;
+use tiering::Listing;
 use tokio::time::{Instant, sleep, timeout_at};
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::{IncrementalAlterConfigsRequest, ResponseKind, text};
 
-use crate::maintenance::remote::presence::{self, Lineage, Participant, PresenceExchange, Sharing};
+use crate::maintenance::remote::presence::{self, Participant, PresenceExchange, Sharing};
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
-use crate::partitions::remote::{Ownership, RemoteLogManager};
+use crate::partitions::remote::{Ownership, PartitionObjects, RemoteLogManager};
 use crate::partitions::stalls::REPORTED_MAX;
 
 /// Interval between checks of a location that works, on a broker with a presence object or a binding.
@@ -37,8 +43,10 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Backoff between checks while the presence objects differ.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(4);
-/// The partitions that a starting cluster without a binding searches for the uploads of a copy.
+/// The partitions whose folders a cluster without a binding searches for that of a copy.
 const FOLDERS_MAX: usize = 1_000;
+/// Folders that it lists concurrently.
+const LISTINGS_MAX: usize = 16;
 /// Time for the controller to commit the binding.
 const BIND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for a starting broker to rule out a copy of the cluster, after which the wait is reported.
@@ -83,6 +91,13 @@ pub enum LocationError {
          uploads nor deletes segments. Stop the copy, or give it a copy of the storage. Restart this broker if the error remains"
     )]
     RunningCopy,
+    /// A copy of this cluster that has another location ID has bound the folder, with the object at this path.
+    #[error(
+        "a copy of this cluster, such as a restored backup or its original, has bound the folder; nothing was written or \
+         deleted. If this is the backup and the original is in use, give this cluster a copy of the storage. Once no \
+         other cluster uses this storage, remove the empty object {0}"
+    )]
+    BoundByCopy(String),
     /// The controller did not store the binding.
     #[error("cannot set {LOCATION_ID}: {0}")]
     NotBound(String),
@@ -150,46 +165,8 @@ async fn check(
         exchange.reset(remote_logs);
     }
     verify(plane, remote_logs).await?;
-    let is_starting = !brokers.is_empty() && remote_logs.presence().ownership == Ownership::Unknown;
-    let lineage = match bound_id(plane) {
-        _ if plane.metadata_status(None) == MetadataStatus::Unconfirmed => None,
-        Some(id) => Some(Lineage::Bound(id)),
-        None if is_starting && has_foreign_uploads(plane, remote_logs).await? => Some(Lineage::SharedTopics),
-        None => Some(Lineage::Unrelated),
-    };
-    Ok(exchange.run(remote_logs, plane.options.node, brokers, lineage).await?)
-}
-
-/// Whether a bound cluster has uploaded objects of the topics of this one, which is not bound.
-async fn has_foreign_uploads(plane: &PlaneState, remote_logs: &RemoteLogManager) -> io::Result<bool> {
-    if !remote_logs
-        .store
-        .list(&remote_logs.cluster_folder())
-        .await?
-        .iter()
-        .any(|it| it.ends_with(".location"))
-    {
-        return Ok(false);
-    }
-    let metadata = plane.options.published.get();
-    let image = &metadata.image;
-    let deleted = image.deleted_topics().filter(|it| !it.remote_folder.is_empty());
-    let mut topics: Vec<_> = image.topics().collect();
-    topics.sort_by_key(|it| !image.is_tiered(it.name.as_str()));
-    let folders = deleted
-        .map(|it| (it.remote_folder.clone(), it.partitions.len()))
-        .chain(topics.iter().map(|it| (it.remote_folder(), it.partitions().count())));
-    let mut all = Vec::new();
-    for (folder, count) in folders {
-        let indexes = (0..).map(PartitionIndex::new).take(count.min(FOLDERS_MAX - all.len()));
-        all.extend(indexes.map(|index| remote_logs.objects(&folder, index)));
-    }
-    for objects in all {
-        if objects.listing().await?.newest().is_some() {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    let location = bound_id(plane).filter(|_| plane.metadata_status(None) != MetadataStatus::Unconfirmed);
+    Ok(exchange.run(remote_logs, plane.options.node, brokers, location.as_deref()).await?)
 }
 
 /// Checks whether another storage with the marker has replaced the one that this broker used. Until [`watch`] has
@@ -269,16 +246,19 @@ pub fn require_sole_cluster(remote_logs: &RemoteLogManager) -> Result<(), Locati
     if presence::has_running_copy(&remote_logs.presence()) { Err(LocationError::RunningCopy) } else { Ok(()) }
 }
 
-/// Waits until this process has ruled out that it belongs to a copy of a running cluster. Call it before the first write
-/// to a partition's folder.
-pub async fn wait_until_established(
+/// Waits until this process has ruled out that it belongs to a copy of a running cluster, if the cluster is bound.
+async fn wait_until_established(
     plane: &PlaneState,
     remote_logs: &RemoteLogManager,
 ) -> Result<(), LocationError> {
     let deadline = Instant::now() + ESTABLISH_TIMEOUT;
-    let exchanges =
-        || !presence::participants(&plane.options.published.get().image, plane.options.node).is_empty();
-    while remote_logs.presence().ownership != Ownership::Established && exchanges() {
+    let is_established = || {
+        let (metadata, state) = (plane.options.published.get(), remote_logs.presence());
+        let Some(id) = id_in(&metadata.image) else { return true };
+        (state.ownership == Ownership::Established && state.location.as_ref() == Some(id))
+            || presence::participants(&metadata.image, plane.options.node).is_empty()
+    };
+    while !is_established() {
         require_sole_cluster(remote_logs)?;
         if Instant::now() >= deadline {
             return Err(
@@ -297,15 +277,78 @@ pub async fn require(
     partition: &Partition,
 ) -> Result<(), LocationError> {
     if bound_id(plane).is_none() {
-        wait_until_established(plane, remote_logs).await?;
         let _guard = remote_logs.binding_lock.lock().await;
         if bound_id(plane).is_none() {
             check_history(plane, remote_logs, partition).await?;
-            bind(plane, remote_logs).await?;
+            let folders = topic_folders(&plane.options.published.get().image, remote_logs);
+            // The same in every attempt of this process, so that retries leave one marker.
+            let new = || format!("{:016x}", plane.options.seed);
+            bind(plane, remote_logs, &find_binding(&folders).await?.unwrap_or_else(new)).await?;
         }
     }
     verify(plane, remote_logs).await?;
     wait_until_established(plane, remote_logs).await
+}
+
+/// Checks the location before the folders of a deleted topic are cleared.
+pub async fn require_for_deletion(
+    plane: &PlaneState,
+    remote_logs: &RemoteLogManager,
+    folders: &[PartitionObjects],
+) -> Result<(), LocationError> {
+    if bound_id(plane).is_none()
+        && let Some(id) = find_binding(folders).await?
+    {
+        bind(plane, remote_logs, &id).await?;
+    }
+    verify(plane, remote_logs).await?;
+    wait_until_established(plane, remote_logs).await?;
+    require_sole_cluster(remote_logs)?;
+    for objects in folders {
+        require_own_folder(plane, objects, &objects.complete_listing().await?)?;
+    }
+    Ok(())
+}
+
+/// Binds a partition's folder to this cluster, unless a copy has done so. Call it after [`require`], and before any other write.
+pub async fn bind_partition(
+    plane: &PlaneState,
+    remote_logs: &RemoteLogManager,
+    partition: &Partition,
+) -> Result<(), LocationError> {
+    let first = PartitionIndex::new(0);
+    // A copy may know fewer partitions, but would clear the folder of the whole topic.
+    if partition.key.1 != first {
+        let objects = remote_logs.objects(partition.peek().remote.folder(), first);
+        bind_folder(plane, &objects).await?;
+    }
+    bind_folder(plane, &partition.remote_objects(remote_logs)).await
+}
+
+async fn bind_folder(plane: &PlaneState, objects: &PartitionObjects) -> Result<(), LocationError> {
+    let listing = objects.listing().await?;
+    require_own_folder(plane, objects, &listing)?;
+    let Some(id) = bound_id(plane).filter(|_| listing.bindings().is_empty()) else { return Ok(()) };
+    objects.put_binding(&id).await?;
+    // Of two clusters that bind it at once, at least one finds the other's object.
+    let checked = require_own_folder(plane, objects, &objects.listing().await?);
+    if checked.is_err() {
+        objects.remove_binding(&id).await?;
+    }
+    checked
+}
+
+/// Fails if the `listing` of a partition's folder shows that a cluster with another location ID has bound it.
+pub fn require_own_folder(
+    plane: &PlaneState,
+    objects: &PartitionObjects,
+    listing: &Listing,
+) -> Result<(), LocationError> {
+    let own = bound_id(plane);
+    match listing.bindings().iter().find(|it| own.as_ref() != Some(it)) {
+        Some(other) => Err(LocationError::BoundByCopy(objects.binding_path(other))),
+        None => Ok(()),
+    }
 }
 
 /// Whether segments may be uploaded now. Fails if a majority of the brokers use another storage. Fewer may have a
@@ -378,13 +421,38 @@ async fn check_history(
     if is_overridden { Ok(()) } else { Err(LocationError::NoManifests(first.name.to_string())) }
 }
 
-async fn bind(plane: &PlaneState, remote_logs: &RemoteLogManager) -> Result<(), LocationError> {
-    // The same in every attempt of this process, so that retries leave one marker.
-    let id = format!("{:016x}", plane.options.seed);
+/// Returns the location ID in the first of `folders` that has one.
+async fn find_binding(folders: &[PartitionObjects]) -> io::Result<Option<String>> {
+    for batch in folders.chunks(LISTINGS_MAX) {
+        let listings = try_join_all(batch.iter().map(PartitionObjects::complete_listing)).await?;
+        if let Some(id) = listings.iter().find_map(|it| it.bindings().first()) {
+            return Ok(Some(id.clone()));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the folders of up to [`FOLDERS_MAX`] partitions. Those of tiered topics come first.
+fn topic_folders(image: &Image, remote_logs: &RemoteLogManager) -> Vec<PartitionObjects> {
+    let deleted = image.deleted_topics().filter(|it| !it.remote_folder.is_empty());
+    let mut topics: Vec<_> = image.topics().collect();
+    topics.sort_by_key(|it| !image.is_tiered(it.name.as_str()));
+    let folders = deleted
+        .map(|it| (it.remote_folder.clone(), it.partitions.len()))
+        .chain(topics.iter().map(|it| (it.remote_folder(), it.partitions().count())));
+    let mut all = Vec::new();
+    for (folder, count) in folders {
+        let indexes = (0..).map(PartitionIndex::new).take(count.min(FOLDERS_MAX - all.len()));
+        all.extend(indexes.map(|index| remote_logs.objects(&folder, index)));
+    }
+    all
+}
+
+async fn bind(plane: &PlaneState, remote_logs: &RemoteLogManager, id: &str) -> Result<(), LocationError> {
     let note = Bytes::from_static(b"Binds a Kastle cluster to this location. Do not delete it.\n");
-    remote_logs.store.put(&remote_logs.marker(&id), vec![Chunk::Bytes(note)]).await?;
-    find_marker(remote_logs, &id).await?;
-    let change = AlterableConfig::default().with_name(text(LOCATION_ID)).with_value(Some(text(&id)));
+    remote_logs.store.put(&remote_logs.marker(id), vec![Chunk::Bytes(note)]).await?;
+    find_marker(remote_logs, id).await?;
+    let change = AlterableConfig::default().with_name(text(LOCATION_ID)).with_value(Some(text(id)));
     let resource =
         AlterConfigsResource::default().with_resource_type(ResourceKind::BROKER.0).with_configs(vec![change]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);

@@ -357,6 +357,7 @@ impl ManifestWriter<'_> {
         if !is_planted!(IncompleteListingTrusted) {
             listing.check(written)?;
         }
+        location::require_own_folder(self.plane, self.objects, &listing)?;
         let own = self.partition.peek().remote.writes.last().filter(|last| last.epoch == self.epoch);
         // A copy of this cluster can lead in the same epoch.
         let is_foreign =
@@ -373,6 +374,7 @@ impl ManifestWriter<'_> {
 
     async fn announce(&self) -> Result<Listing, TieringError> {
         location::require(self.plane, self.remote_logs, self.partition).await?;
+        location::bind_partition(self.plane, self.remote_logs, self.partition).await?;
         let announcement = ManifestGeneration::announcement(self.epoch);
         tokio::try_join!(self.objects.put_manifest(announcement, None), self.objects.put_sentinel())?;
         self.list(Some(ObjectName::Manifest(announcement))).await

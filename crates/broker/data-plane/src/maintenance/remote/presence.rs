@@ -27,7 +27,7 @@ use net::Chunk;
 use tokio::time::Instant;
 
 use self::copies::CopyDetector;
-pub use self::copies::{Lineage, has_running_copy};
+pub use self::copies::has_running_copy;
 use crate::partitions::plane::PlaneState;
 use crate::partitions::remote::{Ownership, PeerEvidence, PresenceState, RemoteLogManager};
 
@@ -240,10 +240,10 @@ impl PresenceExchange {
         remote_logs: &RemoteLogManager,
         node: NodeId,
         brokers: &[Participant],
-        lineage: Option<Lineage>,
+        location: Option<&str>,
     ) -> io::Result<bool> {
         let has_peers = brokers.len() > 1;
-        let own = brokers.iter().find(|it| it.id == node && (has_peers || lineage.is_some()));
+        let own = brokers.iter().find(|it| it.id == node && (has_peers || location.is_some()));
         let incarnation = own.map(|it| it.incarnation);
         if self.own != incarnation {
             self.reset(remote_logs);
@@ -251,13 +251,16 @@ impl PresenceExchange {
             self.copies = CopyDetector::default();
         }
         let Some(own) = own else { return Ok(true) };
+        if let Some(location) = location {
+            self.use_location(&mut remote_logs.presence(), location);
+        }
         let (folder, listed_at) = (remote_logs.presence_folder(), Instant::now());
         let names = remote_logs.store.list(&folder).await?;
         let view = self.join(node, brokers, &names);
         let previous = {
             let mut state = remote_logs.presence();
-            if let Some(lineage) = &lineage {
-                let foreign = lineage.unregistered(brokers, &names);
+            if let Some(location) = location {
+                let foreign = copies::unregistered(location, brokers, &names);
                 self.copies.observe(&mut state, node, &foreign, listed_at);
             }
             state.peers.retain(|id, _| brokers.iter().any(|it| it.id == *id));
@@ -266,9 +269,8 @@ impl PresenceExchange {
             }
             state.own_object.clone()
         };
-        let location =
-            lineage.as_ref().and_then(Lineage::location).filter(|_| !copies::yields(&remote_logs.presence()));
-        let current = own.object(self.generation, &view, location.unwrap_or_default());
+        let announced = location.filter(|_| !copies::yields(&remote_logs.presence()));
+        let current = own.object(self.generation, &view, announced.unwrap_or_default());
         let is_written =
             if has_peers { previous.as_ref() == Some(&current) } else { names.contains(&current) };
         if !is_written {
@@ -281,10 +283,12 @@ impl PresenceExchange {
         }
         // Other incarnations are removed only once, even after a reset. An isolated predecessor or a cluster with the same
         // ID may use the folder too, and each removal resets its exchange.
-        let may_clean = lineage.is_none() || remote_logs.presence().ownership == Ownership::Established;
+        let may_clean = location.is_none() || remote_logs.presence().ownership == Ownership::Established;
         let is_first = may_clean && self.cleaned_by.replace(own.incarnation) != incarnation;
         let is_outdated = |it: &ObjectName<'_>| match it.broker == node {
-            true => is_first || it.incarnation == own.incarnation,
+            true if it.incarnation == own.incarnation => true,
+            // An object with another location may be the only evidence of the original.
+            true => is_first && (it.location.is_empty() || Some(it.location) == location),
             false => is_first && !it.is_of(brokers) && self.copies.has_seen(it.incarnation),
         };
         for name in names.iter().filter(|it| **it != current) {
@@ -300,8 +304,16 @@ impl PresenceExchange {
     pub fn reset(&mut self, remote_logs: &RemoteLogManager) {
         self.joined_at = None;
         let mut state = remote_logs.presence();
-        let PresenceState { copy_seen_at, ownership, .. } = *state;
-        *state = PresenceState { copy_seen_at, ownership, ..PresenceState::default() };
+        let PresenceState { copy_seen_at, ownership, location, .. } = std::mem::take(&mut *state);
+        *state = PresenceState { copy_seen_at, ownership, location, ..PresenceState::default() };
+    }
+
+    /// Looks for a copy as at startup if `location` is new, because the cluster may have taken it from a running original.
+    fn use_location(&mut self, state: &mut PresenceState, location: &str) {
+        if state.location.as_deref() != Some(location) {
+            (state.location, state.ownership) = (Some(location.to_owned()), Ownership::Unknown);
+            (self.copies, self.joined_at, self.cleaned_by) = (CopyDetector::default(), None, None);
+        }
     }
 
     /// Extends the timeouts, because peers cannot respond during an outage of the storage.

@@ -6,7 +6,8 @@ use model::{LeaderEpoch, Offset};
 use records::batch::Batches;
 use tiering::names::{ManifestGeneration, SegmentId};
 use tiering::{
-    Listing, Manifest, RECOVER, RecoveredSegment, RemoteEpochs, RemoteSegment, RemoteSegmentIndex, SENTINEL,
+    BINDING_PREFIX, Listing, Manifest, RECOVER, RecoveredSegment, RemoteEpochs, RemoteSegment,
+    RemoteSegmentIndex, SENTINEL,
 };
 
 use crate::partitions::remote::PartitionObjects;
@@ -47,6 +48,21 @@ impl PartitionObjects {
     /// Writes the object that ends every complete listing.
     pub async fn put_sentinel(&self) -> io::Result<()> {
         self.store.put(&self.path(&SENTINEL), vec![net::Chunk::Bytes(bytes::Bytes::new())]).await
+    }
+
+    /// Binds the folder to the cluster with the location `id`.
+    pub async fn put_binding(&self, id: &str) -> io::Result<()> {
+        self.store.put(&self.binding_path(id), vec![net::Chunk::Bytes(bytes::Bytes::new())]).await
+    }
+
+    /// Undoes [`Self::put_binding`].
+    pub async fn remove_binding(&self, id: &str) -> io::Result<()> {
+        self.store.remove(&self.binding_path(id)).await
+    }
+
+    /// The path of the object that binds the folder to the cluster with the location `id`.
+    pub fn binding_path(&self, id: &str) -> String {
+        self.path(&format!("{BINDING_PREFIX}{id}"))
     }
 
     /// Whether the sentinel exists, without relying on a listing.

@@ -18,6 +18,8 @@ pub struct PresenceState {
     pub copy_seen_at: Option<Instant>,
     /// The relation of this process to those that are not registered.
     pub ownership: Ownership,
+    /// The ID of the location to which that relation applies.
+    pub location: Option<String>,
 }
 
 /// The right of a process to write to the partitions' folders.

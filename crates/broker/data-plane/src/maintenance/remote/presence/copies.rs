@@ -1,6 +1,6 @@
 //! Detects a running copy of the cluster by its presence objects.
 //!
-//! A process that is not registered, has the same [`Lineage`], and keeps joining generations belongs to a copy. A crash leaves
+//! A process that is not registered, has the same location ID, and keeps joining generations belongs to a copy. A crash leaves
 //! the same object as a running original. So a process that finds one at startup writes no manifest until the other has had
 //! the time to join its generation.
 //!
@@ -18,17 +18,6 @@ use crate::partitions::remote::{Ownership, PresenceState};
 
 /// The time that a running process gets to join the generation of a starting one. It includes two rounds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(9);
-
-/// What a cluster has in common with its copies, but not with another cluster that has the same ID.
-pub enum Lineage {
-    /// It is bound to the location with this ID.
-    Bound(String),
-    /// It is not bound, but its topics have remote objects, as in a backup from before the first upload. Any bound cluster may
-    /// be the original.
-    SharedTopics,
-    /// It has nothing in the storage.
-    Unrelated,
-}
 
 /// Observes the processes that are not registered.
 #[derive(Default)]
@@ -50,29 +39,14 @@ pub fn yields(state: &PresenceState) -> bool {
     state.ownership != Ownership::Established && has_running_copy(state)
 }
 
-impl Lineage {
-    /// Returns the ID of the location, if the cluster is bound.
-    pub(super) fn location(&self) -> Option<&str> {
-        match self {
-            Self::Bound(id) => Some(id),
-            Self::SharedTopics | Self::Unrelated => None,
-        }
-    }
-
-    /// Returns the objects in a listing that may have this lineage, and belong to none of the `brokers`.
-    pub(super) fn unregistered<'a>(
-        &self,
-        brokers: &[Participant],
-        names: &'a [String],
-    ) -> Vec<ObjectName<'a>> {
-        let is_related = |location: &str| match self {
-            Self::Bound(id) => id == location,
-            Self::SharedTopics => !location.is_empty(),
-            Self::Unrelated => false,
-        };
-        let objects = names.iter().filter_map(|it| ObjectName::parse(it));
-        objects.filter(|it| is_related(it.location) && !it.is_of(brokers)).collect()
-    }
+/// Returns the objects in a listing that have this `location`, and belong to none of the `brokers`.
+pub(super) fn unregistered<'a>(
+    location: &str,
+    brokers: &[Participant],
+    names: &'a [String],
+) -> Vec<ObjectName<'a>> {
+    let objects = names.iter().filter_map(|it| ObjectName::parse(it));
+    objects.filter(|it| it.location == location && !it.is_of(brokers)).collect()
 }
 
 impl CopyDetector {
@@ -81,7 +55,7 @@ impl CopyDetector {
         self.generations.contains_key(&incarnation)
     }
 
-    /// Updates the `state` of broker `node` from the [unregistered](Lineage::unregistered) objects of a listing.
+    /// Updates the `state` of broker `node` from the [`unregistered`] objects of a listing.
     pub(super) fn observe(
         &mut self,
         state: &mut PresenceState,
@@ -121,15 +95,15 @@ mod tests {
     use tokio::time::Instant;
 
     use super::super::tests::broker;
-    use super::{CopyDetector, Lineage, Ownership, Participant, PresenceState, RESPONSE_TIMEOUT};
+    use super::{CopyDetector, Ownership, Participant, PresenceState, RESPONSE_TIMEOUT, unregistered};
 
     /// Returns the ownership of broker 1 after two listings, and whether it has found a copy.
     fn observe(listings: [&[String]; 2]) -> (Ownership, bool) {
         let (mut detector, mut state) = (CopyDetector::default(), PresenceState::default());
-        let (brokers, lineage) = ([1, 2].map(broker), Lineage::Bound("a-b".to_owned()));
+        let brokers = [1, 2].map(broker);
         for (round, names) in (0..).zip(listings) {
             let listed_at = Instant::now() + 2 * round * RESPONSE_TIMEOUT;
-            detector.observe(&mut state, brokers[0].id, &lineage.unregistered(&brokers, names), listed_at);
+            detector.observe(&mut state, brokers[0].id, &unregistered("a-b", &brokers, names), listed_at);
         }
         (state.ownership, state.copy_seen_at.is_some())
     }
