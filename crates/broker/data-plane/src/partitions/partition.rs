@@ -364,7 +364,8 @@ impl PartitionState {
         if self.settings.topic.remote.is_enabled != is_tiered {
             let start = self.log.as_ref().filter(|_| are_new).map_or(Offset::ZERO, Log::start_offset);
             if is_tiered {
-                self.remote.enable(start, matches!(self.replica.role(), ReplicaRole::Leader(_)));
+                let is_leader = matches!(self.replica.role(), ReplicaRole::Leader(_));
+                self.remote.enable(start, self.replica.leader_epoch().filter(|_| is_leader && are_new));
             } else {
                 self.remote.disable((are_new && settings.topic.remote.deletes_on_disable).then_some(start));
             }

@@ -116,6 +116,8 @@ pub struct RemoteLog {
     pub writes: RemoteWrites,
     /// The local log start offset when this replica saw tiering being enabled.
     start_when_enabled: Offset,
+    /// The epoch in which this replica saw that as the leader, until it has loaded a manifest.
+    enabled_in: Option<LeaderEpoch>,
     /// The last stable offset that has kept a segment from its upload, and since when.
     unstable: Option<(Offset, Millis)>,
     /// Whether tiering was disabled, so that the remote objects must be deleted.
@@ -274,6 +276,7 @@ impl RemoteLog {
             loaded_manifest: None,
             writes: RemoteWrites::default(),
             start_when_enabled: Offset::ZERO,
+            enabled_in: None,
             unstable: None,
             is_disabled: false,
             saw_deletion: false,
@@ -313,7 +316,7 @@ impl RemoteLog {
         if loaded_manifest.manifest.start() >= self.start {
             (self.start, self.start_reason) = (loaded_manifest.manifest.start(), None);
         }
-        self.fails_until = None;
+        (self.fails_until, self.enabled_in) = (None, None);
         self.loaded_manifest = Some(loaded_manifest);
     }
 
@@ -327,6 +330,11 @@ impl RemoteLog {
         self.start_when_enabled
     }
 
+    /// Whether tiering was enabled after a manifest of epoch `written_in`, and no deletion accounts for that manifest.
+    pub fn was_enabled_after(&self, written_in: LeaderEpoch) -> bool {
+        !self.saw_deletion && self.enabled_in >= Some(written_in)
+    }
+
     /// Records the last stable offset that keeps a due segment from its upload, and returns for how long it has.
     pub fn record_unstable(&mut self, stable: Option<Offset>, now: Millis) -> Duration {
         let existing = self.unstable.filter(|(offset, _)| Some(*offset) == stable);
@@ -334,13 +342,14 @@ impl RemoteLog {
         existing.map_or(Duration::ZERO, |(_, since)| now.since(since))
     }
 
-    /// Records that tiering was enabled while the local log started at `start`, which is 0 if it is unknown.
+    /// Records that tiering was enabled while the local log started at `start`, which is 0 if it is unknown. A leader
+    /// passes its epoch.
     ///
     /// That alone says nothing about remote records: a quorum recovery may have lost the config. After their
     /// deletion the log keeps its start. Only the leader knows that it has not deleted uploaded records since.
-    pub fn enable(&mut self, start: Offset, is_leader: bool) {
-        self.start_when_enabled = start;
-        if is_leader && (self.saw_deletion || is_planted!(RecoveredTieringPurged)) {
+    pub fn enable(&mut self, start: Offset, leader_epoch: Option<LeaderEpoch>) {
+        (self.start_when_enabled, self.enabled_in) = (start, leader_epoch);
+        if leader_epoch.is_some() && (self.saw_deletion || is_planted!(RecoveredTieringPurged)) {
             self.advance_start(start, Some(tiering_disabled()));
         }
         self.restart(false);

@@ -212,6 +212,28 @@ fn a_deletion_in_the_lost_history_does_not_delete_new_records() {
 }
 
 #[test]
+fn a_log_that_is_tiered_for_the_first_time_keeps_its_start() {
+    // The other history ends at or after the start of this one, or has deleted records that this one has.
+    for (other, own_start) in [(0..31, 30), (0..40, 30), (15..40, 0)] {
+        run(async {
+            let mut site = Site::start(2, &CONFIGS[1..]).await;
+            write(&site.leader, 0..20).await;
+            let backup = site.restart().await;
+            site.set("remote.storage.enable", "true").await;
+            site.write_other(20..other.end).await;
+            delete_records(&site.leader, "t", other.start, 5_000).await;
+            let others = site.uploaded().await;
+            site.restore(&backup).await;
+            write(&site.leader, 20..50).await;
+            delete_records(&site.leader, "t", own_start, 5_000).await;
+            site.set("remote.storage.enable", "true").await;
+            site.check(own_start..50, &others).await;
+            site.cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
 fn a_newer_backup_gets_its_history_back_after_an_older_one_was_restored() {
     run(async {
         let (mut site, older) = backed_up(3).await;

@@ -10,7 +10,7 @@
 use std::io;
 use std::ops::Range;
 
-use log::LogError;
+use log::{Log, LogError};
 use metadata::ConfigResource;
 use model::recovery::is_leader_epoch_gap;
 use model::{LeaderEpoch, Offset, is_planted};
@@ -22,6 +22,26 @@ use crate::partitions::partition::Partition;
 use crate::partitions::remote::is_lost;
 
 impl ManifestWriter<'_> {
+    /// Keeps the start of a log that is tiered for the first time. The leader of `written_in` then belonged to another history,
+    /// in which the same records may be deleted, and other records may precede them.
+    pub(super) async fn set_aside_if_foreign(
+        &self,
+        manifest: &mut Manifest,
+        written_in: LeaderEpoch,
+    ) -> Result<(), TieringError> {
+        let start = self.local_range()?.start;
+        if manifest.start() == start || !self.partition.peek().remote.was_enabled_after(written_in) {
+            return Ok(());
+        }
+        if !self.read_log(Log::may_follow_uploads).await? {
+            if !manifest.segments().is_empty() {
+                self.diverge(manifest, manifest.start());
+            }
+            manifest.limit_start(start);
+        }
+        Ok(())
+    }
+
     /// Applies the partition's last restore in place to the manifest of the leader of `written_in`.
     pub(super) async fn restore(
         &self,
@@ -224,11 +244,7 @@ impl ManifestWriter<'_> {
         segments: &[RemoteSegment],
         start: Offset,
     ) -> Result<Vec<RemoteSegment>, TieringError> {
-        let (partition, epoch) =
-            (self.plane.partition(self.partition.key).ok_or(TieringError::NotLeader)?, self.epoch);
-        let read =
-            move || partition.peek().as_leader_in(Some(epoch)).map(|(log, _)| log.last_deleted_batch());
-        let Some(crc) = self.plane.options.blocking.run(read).await? else { return Ok(Vec::new()) };
+        let Some(crc) = self.read_log(Log::last_deleted_batch).await? else { return Ok(Vec::new()) };
         let mut own = Vec::new();
         for segment in segments {
             if start <= segment.base() || segment.end < start {
@@ -308,6 +324,14 @@ impl ManifestWriter<'_> {
             }
             read => Ok(Some(read?)),
         }
+    }
+
+    /// Runs a `read` that blocks on the file system.
+    async fn read_log<T: Send + 'static>(&self, read: fn(&Log) -> T) -> Result<T, TieringError> {
+        let (partition, epoch) =
+            (self.plane.partition(self.partition.key).ok_or(TieringError::NotLeader)?, self.epoch);
+        let read = move || partition.peek().as_leader_in(Some(epoch)).map(|(log, _)| read(log));
+        Ok(self.plane.options.blocking.run(read).await?)
     }
 
     fn local_range(&self) -> Result<Range<Offset>, TieringError> {
