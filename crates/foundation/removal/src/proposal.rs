@@ -278,7 +278,8 @@ impl Reason {
 
     /// Whether a clock or a config removed the records early, and so may have removed those of other logs too.
     pub fn is_shared_by_logs(&self) -> bool {
-        self.kept_by.is_some() && self.cause != TrashCause::FollowedLeader
+        self.cause == TrashCause::CompactionChanged
+            || (self.kept_by.is_some() && self.cause != TrashCause::FollowedLeader)
     }
 
     /// Whether a command has deleted the records, and with them all earlier ones of their log.

@@ -30,7 +30,7 @@ const COMPACTED: [(&str, &str); 3] = [
 ];
 const FREQUENT_CLEANING: &str = "log.cleaner.backoff.ms=200\n";
 
-fn keyed(key: &str, value: Option<&str>) -> Bytes {
+pub fn keyed(key: &str, value: Option<&str>) -> Bytes {
     let mut builder = BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0));
     let (timestamp, key, value) = (Timestamp::new(NOW), Some(key.as_bytes()), value.map(str::as_bytes));
     builder.push(&NewRecord { timestamp, key, value, ..NewRecord::default() });

@@ -7,6 +7,7 @@ use private_rpc::operations::DescribeNode;
 use tokio::time::sleep;
 use wire::list_offsets::EARLIEST;
 
+use crate::compaction::keyed;
 use crate::full_disks::{SMALL, large, set_free_space};
 use crate::restored_offsets::delete;
 use crate::support::records::{configure, create_on, delete_records, offset_at, produce, wait_for_isr};
@@ -201,6 +202,31 @@ fn the_largest_log_gives_way_first_among_those_that_one_change_has_emptied() {
         let entries = trash::entries(&client).await;
         assert_eq!(first_offset(&entries, "orders"), Some(0));
         assert!(first_offset(&entries, "busy") > Some(45), "{entries:?}");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn the_entry_of_a_mistaken_compaction_loses_only_its_oldest_segments() {
+    run(async {
+        let cluster =
+            Cluster::start_configured(1, 1, format!("{CONFIG}log.cleaner.backoff.ms=100\n").leak()).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[1], &[SMALL[0], ("min.cleanable.dirty.ratio", "0.01")]).await;
+        wait_for_isr(&client, "t", "1 [1]").await;
+        configure(&client, 2, "t", "cleanup.policy", "compact").await;
+        set_free_space(&cluster, 1, THRESHOLD + 800_000).await;
+        let value = "x".repeat(10_000);
+        for offset in 0..200 {
+            assert_eq!(produce(&client, "t", -1, keyed("k", Some(&value))).await, Ok(offset));
+            sleep(Duration::from_millis(200)).await;
+            let entries = trash::entries(&client).await;
+            let bytes: i64 = entries.iter().map(|it| it.bytes).sum();
+            assert!(offset < 80 || bytes > 400_000, "{offset}: {entries:?}");
+        }
+        let entries = trash::entries(&client).await;
+        assert!(entries.iter().map(|it| it.bytes).sum::<i64>() < 1_000_000, "{entries:?}");
+        assert!(entries.iter().any(|it| it.start_offset > 100 && it.end_offset > 170), "{entries:?}");
         cluster.stop_all().await;
     });
 }

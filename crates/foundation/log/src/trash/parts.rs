@@ -1,17 +1,19 @@
 //! Splits entries into the parts that eviction erases, and orders them.
 //!
-//! An entry that advanced the log start offset has a part for each segment, because it may have the records of days.
+//! An entry whose log continued after it has a part for each segment, because it may have the records of days.
 //!
 //! Invariant: within one rank, the parts of a log are in the order of their offsets.
 
+use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::path::Path;
 
-use model::{Offset, Timestamp, TopicPartition};
+use model::{Offset, Timestamp, TrashCause};
 use removal::TrashedRecords;
 
-use super::entry::OVERHEAD_BYTES;
+use super::entry::{OVERHEAD_BYTES, SegmentFacts};
 use super::{Entry, Trash};
 use crate::segment::{LOG_SUFFIX, parse_name};
 
@@ -44,12 +46,14 @@ pub(super) fn sort<R: Copy + Ord>(parts: &mut [Part<'_, R>]) {
         part.time = removal(part).map_or(part.time, |it| first_times[&it]);
     }
     let mut logs = BTreeMap::<_, Vec<_>>::new();
-    for part in parts.iter_mut().filter(|it| it.entry.reason.cause.advances_start()) {
-        let Entry { partition, topic_id, last_of_log, .. } = part.entry;
-        logs.entry((part.dir, partition, topic_id, last_of_log, part.rank)).or_default().push(part);
+    for part in parts.iter_mut().filter(|it| it.entry.is_part()) {
+        let Entry { partition, topic_id, last_of_log, reason, .. } = part.entry;
+        logs.entry((part.dir, partition, topic_id, last_of_log, reason.cause.advances_start(), part.rank))
+            .or_default()
+            .push(part);
     }
     for mut of_log in logs.into_values() {
-        of_log.sort_by_key(|it| (it.entry.start, it.end));
+        of_log.sort_by_key(|it| it.end);
         let (mut latest, mut remaining_bytes) = (of_log[0].time, of_log.iter().map(|it| it.bytes).sum());
         for part in of_log {
             latest = part.time.max(latest);
@@ -69,7 +73,7 @@ impl Trash {
         order: &impl Fn(&Entry, TrashedRecords) -> (R, Timestamp),
     ) -> Vec<Part<'a, R>> {
         // This reads the log's directory, which only `retention.bytes` needs.
-        let live = LazyCell::new(|| self.live_segment_sizes(&entries[0].partition));
+        let live = LazyCell::new(|| self.segment_sizes(&self.log_dir.join(entries[0].partition.to_string())));
         let is_limited =
             |it: &Entry| it.precedes_log() && it.reason.kept_by.is_some_and(|it| it.bytes.is_some());
         // The size that the log would have after `entry`, had nothing been removed early.
@@ -83,7 +87,8 @@ impl Trash {
             bytes_after: if is_limited(entry) { bytes_after(entry) } else { 0 },
             is_deleted: entry.is_deleted_later || entries.iter().any(|it| entry.is_deleted_by(it)),
         };
-        let mut by_entry: Vec<_> = entries.iter().map(|it| split(dir, it, facts(it), order)).collect();
+        let mut by_entry: Vec<_> =
+            entries.iter().map(|it| split(dir, (it, &self.segment_ends(it)), facts(it), order)).collect();
         let ranks: Vec<_> =
             by_entry.iter().filter_map(|it| it.last()).map(|it| (it.rank, it.entry)).collect();
         for (parts, (own, entry)) in by_entry.iter_mut().zip(&ranks) {
@@ -95,19 +100,31 @@ impl Trash {
         by_entry.into_iter().flatten().collect()
     }
 
-    /// Returns the base offset and the size of each segment in the log of `partition`.
-    fn live_segment_sizes(&self, partition: &TopicPartition) -> Vec<(Offset, u64)> {
-        let dir = self.log_dir.join(partition.to_string());
+    /// Returns [`Entry::segment_ends`]. Compaction adds to both ends of its entry and omits empty segments, so that has
+    /// none stored.
+    fn segment_ends<'a>(&self, entry: &'a Entry) -> Cow<'a, BTreeMap<Offset, SegmentFacts>> {
+        if entry.reason.cause != TrashCause::CompactionChanged {
+            return Cow::Borrowed(&entry.segment_ends);
+        }
+        let mut sizes = self.segment_sizes(&entry.path);
+        sizes.sort();
+        Cow::Owned(
+            sizes.windows(2).map(|it| (it[1].0, SegmentFacts { bytes: it[0].1, newest: None })).collect(),
+        )
+    }
+
+    /// Returns the base offset and the size of each segment in `dir`.
+    fn segment_sizes(&self, dir: &Path) -> Vec<(Offset, u64)> {
         let measure =
             |name: &str| Some((parse_name(name, LOG_SUFFIX)?, self.disk().file_len(&dir.join(name)).ok()?));
-        self.disk().list(&dir).unwrap_or_default().iter().filter_map(|it| measure(&it.name)).collect()
+        self.disk().list(dir).unwrap_or_default().iter().filter_map(|it| measure(&it.name)).collect()
     }
 }
 
 /// Returns the parts of `entry`, which as a whole has these `facts`. None has a lower rank than an earlier one.
 fn split<'a, R: Copy + Ord>(
     dir: usize,
-    entry: &'a Entry,
+    (entry, segment_ends): (&'a Entry, &BTreeMap<Offset, SegmentFacts>),
     facts: TrashedRecords,
     order: &impl Fn(&Entry, TrashedRecords) -> (R, Timestamp),
 ) -> Vec<Part<'a, R>> {
@@ -117,13 +134,11 @@ fn split<'a, R: Copy + Ord>(
         let rank = parts.last().map_or(rank, |previous| previous.rank.max(rank));
         parts.push(Part { dir, entry, end, bytes, rank, time, remaining_bytes: bytes });
     };
-    for (end, segment) in
-        entry.segment_ends.iter().filter(|(end, _)| entry.start < **end && **end < entry.end)
-    {
+    for (end, segment) in segment_ends.iter().filter(|(end, _)| entry.start < **end && **end < entry.end) {
         rest = rest.saturating_sub(segment.bytes);
         add(*end, segment.bytes, segment.newest, facts.bytes_after + rest);
     }
-    let newest = entry.segment_ends.range(entry.end..).next().and_then(|(_, it)| it.newest);
+    let newest = segment_ends.range(entry.end..).next().and_then(|(_, it)| it.newest);
     add(entry.end, rest.max(OVERHEAD_BYTES), newest, facts.bytes_after);
     parts
 }
