@@ -244,9 +244,12 @@ impl GapPeer<'_> {
         }
         let local = self.partition.peek().log.as_ref().map(|it| it.start_offset()..it.end_offset())?;
         Box::pin(self.apply_local(&mut keys, gap.end..local.end)).await?;
-        if keys.has_unneeded_tombstones() {
+        if keys.needs_earlier_batches() {
             Box::pin(self.apply_local(&mut keys, local.start..gap.start)).await?;
             keys.remove_unneeded_tombstones();
+        }
+        if keys.has_needed_marker() {
+            return is_confirmed.then_some(PeerFinding::Loss);
         }
         if keys.any_offset().is_none() {
             return Some(finding);
@@ -292,7 +295,7 @@ impl GapPeer<'_> {
     /// Applies the batches of this log in `offsets`.
     async fn apply_local(&self, keys: &mut LiveKeys, offsets: Range<Offset>) -> Option<()> {
         let Range { start: mut next, end } = offsets;
-        while next < end && keys.any_offset().is_some() {
+        while next < end && keys.needs_batches_at(next) {
             let partition = self.partition.clone();
             let read = move || {
                 let located =
@@ -304,9 +307,12 @@ impl GapPeer<'_> {
                     self.apply(keys, batches, false).await;
                     next = end;
                 }
-                Err(LogError::Damaged { offsets, .. }) => next = offsets.end,
-                // The peer's batches are enough.
-                Err(_) => break,
+                Err(error) => {
+                    keys.skip_unreadable(next);
+                    // Otherwise the peer's batches are enough.
+                    let LogError::Damaged { offsets, .. } = error else { break };
+                    next = offsets.end;
+                }
             }
         }
         Some(())

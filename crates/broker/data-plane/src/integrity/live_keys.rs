@@ -1,16 +1,17 @@
 //! Finds the records that a peer has in a gap of this log, and that compaction cannot have removed.
 //!
 //! Such a record has a key, is committed, and no later committed record has its key. A tombstone counts only if this log has an
-//! earlier value of its key, as after older segments were copied over it. Every other doubt counts for compaction.
+//! earlier value of its key, as after older segments were copied over it. A marker counts if this log has records of its
+//! transaction before the gap. Every other doubt counts for compaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::Range;
 
 use model::Offset;
-use records::batch::{BatchRef, Batches, EndMarker};
+use records::batch::{BatchHeader, BatchRef, Batches, EndMarker};
 
-/// Further values, and further tombstones, in a gap are ignored.
+/// Further values, tombstones and markers in a gap are ignored.
 const KEYS_MAX: usize = 100_000;
 /// The limit on a batch's decompressed size, the same as for produce requests.
 pub(super) const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
@@ -27,6 +28,8 @@ pub(super) struct LiveKeys {
     open: BTreeMap<i64, Offset>,
     /// The transactional records that supersede one of `records` if they are committed, by producer ID and key.
     deferred: BTreeMap<(i64, u64), KeyedRecord>,
+    /// The producers with a marker in the gap, and whether this log has an open transaction of theirs before it.
+    markers: BTreeMap<i64, bool>,
 }
 
 /// A record from the start of the gap on.
@@ -51,6 +54,7 @@ impl LiveKeys {
     /// Applies the next batches of the peer, or those of this log, whose cleaner may have removed markers.
     pub fn apply(&mut self, bytes: &[u8], is_peer: bool) {
         for batch in Batches::new(bytes).map_while(Result::ok) {
+            self.track_markers(&batch.header, is_peer);
             if batch.header.is_control() {
                 let (producer, marker) = (batch.header.producer_id, EndMarker::read(&batch));
                 let is_ended =
@@ -66,8 +70,25 @@ impl LiveKeys {
     }
 
     /// Whether the batches of this log before the gap must be applied.
-    pub fn has_unneeded_tombstones(&self) -> bool {
-        !self.unneeded.is_empty()
+    pub fn needs_earlier_batches(&self) -> bool {
+        !self.unneeded.is_empty() || !self.markers.is_empty()
+    }
+
+    /// Whether further batches of this log can change the result.
+    pub fn needs_batches_at(&self, offset: Offset) -> bool {
+        !self.records.is_empty() || (offset < self.gap.start && !self.markers.is_empty())
+    }
+
+    /// Whether the gap has the marker of a transaction of which this log has records.
+    pub fn has_needed_marker(&self) -> bool {
+        self.markers.values().any(|is_open| *is_open)
+    }
+
+    /// Notes that batches of this log at `offset` cannot be read. They may have markers.
+    pub fn skip_unreadable(&mut self, offset: Offset) {
+        if offset < self.gap.start {
+            self.markers.values_mut().for_each(|is_open| *is_open = false);
+        }
     }
 
     /// Removes the tombstones that delete nothing in this log.
@@ -82,6 +103,22 @@ impl LiveKeys {
         self.end_deferred(|_| true, true);
         while let Some(producer) = self.open.keys().next().copied() {
             self.end_transaction(producer, false);
+        }
+    }
+
+    fn track_markers(&mut self, header: &BatchHeader, is_peer: bool) {
+        if is_peer
+            && header.is_control()
+            && self.gap.contains(&header.base_offset)
+            && self.markers.len() < KEYS_MAX
+        {
+            self.markers.insert(header.producer_id, false);
+        } else if !is_peer
+            && header.base_offset < self.gap.start
+            && (header.is_control() || (header.is_transactional() && header.count != 0))
+            && let Some(is_open) = self.markers.get_mut(&header.producer_id)
+        {
+            *is_open = !header.is_control();
         }
     }
 
@@ -153,25 +190,52 @@ mod tests {
 
     use super::*;
 
+    const PRODUCER: BatchProducer =
+        BatchProducer { id: ProducerId::new(7), epoch: ProducerEpoch::new(0), base_sequence: 0 };
+
+    fn record(offset: i64, key: &str, value: Option<&str>) -> Vec<u8> {
+        let mut builder =
+            BatchBuilder::new(Offset::new(offset), LeaderEpoch::new(0)).producer(PRODUCER, true);
+        builder.push(&NewRecord {
+            key: Some(key.as_bytes()),
+            value: value.map(str::as_bytes),
+            ..NewRecord::default()
+        });
+        let mut bytes = Vec::new();
+        builder.finish(&mut bytes).expect("no codec");
+        bytes
+    }
+
+    fn marker(offset: i64, commit: bool) -> Vec<u8> {
+        let position = (Offset::new(offset), LeaderEpoch::new(0));
+        EndMarker { commit, coordinator_epoch: 0 }.to_batch(
+            PRODUCER.id,
+            PRODUCER.epoch,
+            Timestamp::new(0),
+            position,
+        )
+    }
+
+    #[test]
+    fn a_marker_is_needed_only_if_its_transaction_has_records_before_the_gap() {
+        let open = record(0, "a", Some("v"));
+        let ended = [open.clone(), marker(1, true)].concat();
+        for commit in [true, false] {
+            for (earlier, is_needed) in [(&open, true), (&ended, false), (&Vec::new(), false)] {
+                let mut keys = LiveKeys::new(Offset::new(2)..Offset::new(3));
+                keys.apply(&marker(2, commit), true);
+                keys.apply(&record(3, "b", Some("v")), false);
+                assert!(keys.needs_earlier_batches() && keys.needs_batches_at(Offset::ZERO));
+                keys.apply(earlier, false);
+                assert_eq!(keys.has_needed_marker(), is_needed);
+                keys.skip_unreadable(Offset::new(1));
+                assert!(!keys.has_needed_marker());
+            }
+        }
+    }
+
     #[test]
     fn a_record_is_live_only_if_it_is_committed_and_the_last_of_its_key() {
-        let (id, epoch, leader_epoch) = (ProducerId::new(7), ProducerEpoch::new(0), LeaderEpoch::new(0));
-        let record = |offset, key: &str, value: Option<&str>| {
-            let mut builder = BatchBuilder::new(Offset::new(offset), leader_epoch)
-                .producer(BatchProducer { id, epoch, base_sequence: 0 }, true);
-            builder.push(&NewRecord {
-                key: Some(key.as_bytes()),
-                value: value.map(str::as_bytes),
-                ..NewRecord::default()
-            });
-            let mut bytes = Vec::new();
-            builder.finish(&mut bytes).expect("no codec");
-            bytes
-        };
-        let marker = |offset, commit| {
-            let position = (Offset::new(offset), leader_epoch);
-            EndMarker { commit, coordinator_epoch: 0 }.to_batch(id, epoch, Timestamp::new(0), position)
-        };
         for (value, commit, later_key, later_commit, is_live) in [
             (Some("v"), true, "b", None, true),
             (Some("v"), true, "a", None, false),
