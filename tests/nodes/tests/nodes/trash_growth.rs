@@ -99,17 +99,17 @@ fn a_log_that_delete_records_limits_keeps_them_on_a_large_disk_too() {
 
 #[test]
 fn records_in_doubt_give_way_first_once_a_command_would_have_deleted_them() {
-    for deletes_topic in [true, false] {
+    for deleted_end in [None, Some(31), Some(25)] {
         run(async {
             let (mut cluster, client) = start(1, 1_000).await;
             cluster.set_clock_error(1, EIGHT_DAYS_MS);
             sleep(Duration::from_secs(10)).await;
             // It is the smaller log.
-            if deletes_topic {
-                delete(&client, "orders").await;
-            } else {
+            if let Some(end) = deleted_end {
                 write(&client, "orders", 30..32).await;
-                delete_records(&client, "orders", 31, 5_000).await;
+                delete_records(&client, "orders", end, 5_000).await;
+            } else {
+                delete(&client, "orders").await;
             }
             sleep(Duration::from_secs(40)).await;
             set_free_space(&cluster, 1, THRESHOLD - 100_000).await;

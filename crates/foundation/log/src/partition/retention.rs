@@ -15,6 +15,9 @@ impl Log {
     pub fn advance_start_offset(&mut self, start: Offset, disposal: &Disposal) -> Result<(), LogError> {
         if start <= self.start_offset {
             self.confirm_start_offset(start);
+            if disposal.reason().is_some_and(removal::Reason::is_deletion) {
+                self.trash.note_deletion(self.topic_id, start);
+            }
             return Ok(());
         }
         if start > self.end_offset {

@@ -52,8 +52,8 @@ pub struct Entry {
     /// The ID of the log's last entry, once the log has restarted or left this directory. The records then cannot return
     /// in place, since the next log lacks their open transactions and may have other segments or another history.
     pub last_of_log: Option<String>,
-    /// Whether a later command has deleted all records of its log up to here, and the entry of that command was evicted.
-    pub(super) is_deleted_later: bool,
+    /// The offset below which a later command would have deleted its records, if that command has no entry.
+    pub(super) deleted_end: Offset,
     /// The offset of the first record. The first segment may start below it.
     pub start: Offset,
     /// The offset after the last record. If the entry advanced the log start offset, the last records may be in a
@@ -106,7 +106,7 @@ impl Entry {
             is_held: true,
             is_corrupt: None,
             last_of_log: None,
-            is_deleted_later: false,
+            deleted_end: Offset::ZERO,
             start: Offset::ZERO,
             end: Offset::ZERO,
             epoch: None,
@@ -125,15 +125,6 @@ impl Entry {
     /// Whether it advanced the log start offset of the log as it is now.
     pub fn precedes_log(&self) -> bool {
         self.reason.cause.advances_start() && self.last_of_log.is_none()
-    }
-
-    /// Whether a clock or a config removed its records early, and the command of a `later` entry of its partition would have
-    /// deleted them.
-    pub(super) fn is_deleted_by(&self, later: &Self) -> bool {
-        self.reason.is_shared_by_logs()
-            && later.reason.is_deletion()
-            && later.topic_id == self.topic_id
-            && later.end >= self.end
     }
 
     /// Whether its log continued after it.
@@ -205,7 +196,7 @@ impl Entry {
             ("purge_stamp", self.purge_stamp.to_string()),
             ("held", self.is_held.to_string()),
             ("last_of_log", self.last_of_log.clone().unwrap_or_default()),
-            ("deleted_later", self.is_deleted_later.to_string()),
+            ("deleted_end", self.deleted_end.to_string()),
             ("start_offset", self.start.to_string()),
             ("end_offset", self.end.to_string()),
             ("leader_epoch", self.epoch.map_or(-1, LeaderEpoch::get).to_string()),
@@ -267,7 +258,7 @@ impl Entry {
             is_held: text("held")?.parse().ok()?,
             is_corrupt: None,
             last_of_log: Some(text("last_of_log")?.to_owned()).filter(|it| !it.is_empty()),
-            is_deleted_later: text("deleted_later") == Some("true"),
+            deleted_end: offset("deleted_end").unwrap_or_default(),
             start: offset("start_offset")?,
             end: offset("end_offset")?,
             epoch: LeaderEpoch::from_wire(text("leader_epoch")?.parse().ok()?),

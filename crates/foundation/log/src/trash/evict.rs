@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::PoisonError;
 
 use disk::Disk;
-use model::{Offset, Timestamp};
+use model::{Offset, Timestamp, TopicId, TopicPartition};
 use removal::{Permit, Proposal, TrashedRecords};
 
 use super::remove::{self, Clearance};
@@ -60,24 +60,30 @@ impl Trash {
         for (dir, entry, end, permit) in selected.into_values() {
             evicted.extend(dirs[dir].erase_below(entry, end, permit));
         }
-        for dir in dirs {
-            dir.mark_deleted_later(&evicted);
+        // The earlier entries keep their rank.
+        for (dir, deletion) in dirs.iter().flat_map(|dir| evicted.iter().map(move |it| (dir, it))) {
+            if deletion.reason.is_deletion() {
+                dir.note_deletion(&deletion.partition, deletion.topic_id, deletion.end);
+            }
         }
         evicted
     }
 
-    /// Marks the entries whose records the commands of the `evicted` ones would have deleted, so that they keep their rank.
-    fn mark_deleted_later(&self, evicted: &[Entry]) {
+    /// Notes that a command would have deleted the records below `end`, in the entries that a clock or a config has caused.
+    pub(super) fn note_deletion(&self, partition: &TopicPartition, topic_id: Option<TopicId>, end: Offset) {
         let mut entries = self.lock();
-        for later in evicted {
-            let of_partition =
-                entries.range_mut((later.partition.clone(), String::new())..).map(|(_, it)| it);
-            let of_partition = of_partition.take_while(|it| it.partition == later.partition);
-            for entry in of_partition.filter(|it| !it.is_deleted_later && it.is_deleted_by(later)) {
-                entry.is_deleted_later = true;
-                if let Err(error) = entry.write(self.disk(), &entry.path) {
-                    tracing::warn!(path = %entry.path.display(), %error, "cannot update a trash entry");
-                }
+        let from_partition = entries.range_mut((partition.clone(), String::new())..).map(|(_, it)| it);
+        for entry in from_partition.take_while(|it| it.partition == *partition) {
+            let end = end.min(entry.end);
+            if entry.topic_id != topic_id
+                || !entry.reason.is_shared_by_logs()
+                || end <= entry.deleted_end.max(entry.start)
+            {
+                continue;
+            }
+            entry.deleted_end = end;
+            if let Err(error) = entry.write(self.disk(), &entry.path) {
+                tracing::warn!(path = %entry.path.display(), %error, "cannot update a trash entry");
             }
         }
     }

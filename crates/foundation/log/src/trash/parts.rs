@@ -30,6 +30,15 @@ pub(super) struct Part<'a, R> {
     remaining_bytes: u64,
 }
 
+/// The facts on which the parts of an entry depend.
+struct EntryFacts<'a> {
+    segment_ends: Cow<'a, BTreeMap<Offset, SegmentFacts>>,
+    /// See [`TrashedRecords::bytes_after`].
+    bytes_after: u64,
+    /// The offset below which a later command would have deleted its records.
+    deleted_end: Offset,
+}
+
 /// Sorts `parts` by rank and time. The entries that one clock or config has caused count as one removal, whose largest log
 /// gives way first, so that a busy log does not displace the others.
 pub(super) fn sort<R: Copy + Ord>(parts: &mut [Part<'_, R>]) {
@@ -82,13 +91,20 @@ impl Trash {
             let all = trashed.map(|it| (it.start, it.bytes)).chain(live.iter().copied());
             all.filter(|(start, _)| *start >= entry.end).map(|(_, bytes)| bytes).sum()
         };
-        let facts = |entry: &Entry| TrashedRecords {
-            newest: None,
-            bytes_after: if is_limited(entry) { bytes_after(entry) } else { 0 },
-            is_deleted: entry.is_deleted_later || entries.iter().any(|it| entry.is_deleted_by(it)),
+        let deleted_end = |entry: &Entry| {
+            let deletions =
+                entries.iter().filter(|it| it.topic_id == entry.topic_id && it.reason.is_deletion());
+            deletions.map(|it| it.end).fold(entry.deleted_end, Offset::max)
         };
-        let mut by_entry: Vec<_> =
-            entries.iter().map(|it| split(dir, (it, &self.segment_ends(it)), facts(it), order)).collect();
+        let parts = |entry: &'a Entry| {
+            let facts = EntryFacts {
+                segment_ends: self.segment_ends(entry),
+                bytes_after: if is_limited(entry) { bytes_after(entry) } else { 0 },
+                deleted_end: if entry.reason.is_shared_by_logs() { deleted_end(entry) } else { Offset::ZERO },
+            };
+            split(dir, entry, &facts, order)
+        };
+        let mut by_entry: Vec<_> = entries.iter().map(parts).collect();
         let ranks: Vec<_> =
             by_entry.iter().filter_map(|it| it.last()).map(|it| (it.rank, it.entry)).collect();
         for (parts, (own, entry)) in by_entry.iter_mut().zip(&ranks) {
@@ -121,24 +137,27 @@ impl Trash {
     }
 }
 
-/// Returns the parts of `entry`, which as a whole has these `facts`. None has a lower rank than an earlier one.
+/// Returns the parts of `entry`. None has a lower rank than an earlier one.
 fn split<'a, R: Copy + Ord>(
     dir: usize,
-    (entry, segment_ends): (&'a Entry, &BTreeMap<Offset, SegmentFacts>),
-    facts: TrashedRecords,
+    entry: &'a Entry,
+    facts: &EntryFacts<'_>,
     order: &impl Fn(&Entry, TrashedRecords) -> (R, Timestamp),
 ) -> Vec<Part<'a, R>> {
     let (mut parts, mut rest) = (Vec::<Part<'a, R>>::new(), entry.bytes);
     let mut add = |end, bytes, newest, bytes_after| {
-        let (rank, time) = order(entry, TrashedRecords { newest, bytes_after, ..facts });
+        let (rank, time) =
+            order(entry, TrashedRecords { newest, bytes_after, is_deleted: end <= facts.deleted_end });
         let rank = parts.last().map_or(rank, |previous| previous.rank.max(rank));
         parts.push(Part { dir, entry, end, bytes, rank, time, remaining_bytes: bytes });
     };
-    for (end, segment) in segment_ends.iter().filter(|(end, _)| entry.start < **end && **end < entry.end) {
+    for (end, segment) in
+        facts.segment_ends.iter().filter(|(end, _)| entry.start < **end && **end < entry.end)
+    {
         rest = rest.saturating_sub(segment.bytes);
         add(*end, segment.bytes, segment.newest, facts.bytes_after + rest);
     }
-    let newest = segment_ends.range(entry.end..).next().and_then(|(_, it)| it.newest);
+    let newest = facts.segment_ends.range(entry.end..).next().and_then(|(_, it)| it.newest);
     add(entry.end, rest.max(OVERHEAD_BYTES), newest, facts.bytes_after);
     parts
 }

@@ -104,6 +104,13 @@ impl LogTrash {
         recorded.or_else(|error| trash.evict_unwritten(&entry, error))
     }
 
+    /// Notes a command that deletes the records below `end`, which have already left the log.
+    pub(crate) fn note_deletion(&self, topic_id: Option<TopicId>, end: Offset) {
+        if let Some((trash, partition)) = &self.0 {
+            trash.note_deletion(partition, topic_id, end);
+        }
+    }
+
     /// Returns the end of the entries that precede the log. Its first segment may have their last records.
     pub(crate) fn preceding_end(&self, topic_id: Option<TopicId>) -> Offset {
         let Some((trash, partition)) = &self.0 else { return Offset::ZERO };

@@ -212,6 +212,20 @@ fn a_deletion_in_the_lost_history_does_not_delete_new_records() {
 }
 
 #[test]
+fn a_restored_log_keeps_the_records_that_the_lost_history_has_deleted() {
+    run(async {
+        let mut site = Site::start(2, &CONFIGS[..2]).await;
+        write(&site.leader, 0..20).await;
+        let backup = site.restart().await;
+        assert_eq!(delete_records(&site.leader, "t", 15, 5_000).await, "low 15");
+        site.restore(&backup).await;
+        site.set(CONFIGS[2].0, CONFIGS[2].1).await;
+        site.check(0..20, &[]).await;
+        site.cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn a_log_that_is_tiered_for_the_first_time_keeps_its_start() {
     // The other history ends at or after the start of this one, or has deleted records that this one has.
     for (other, own_start) in [(0..31, 30), (0..40, 30), (15..40, 0)] {

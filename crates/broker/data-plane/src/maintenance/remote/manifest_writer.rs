@@ -204,8 +204,8 @@ impl ManifestWriter<'_> {
         let listing = self.announce().await?;
         let mut found = self.read_newest(&listing).await?;
         if let Some((manifest, generation)) = found.as_mut().zip(listing.newest()) {
-            self.set_aside_if_foreign(manifest, generation.epoch).await?;
             self.restore(manifest, generation.epoch).await?;
+            self.keep_own_start(manifest, generation.epoch).await?;
             self.reconcile(manifest).await?;
             if self.is_displaced(manifest).await? {
                 manifest.diverge_at(manifest.start());

@@ -22,24 +22,31 @@ use crate::partitions::partition::Partition;
 use crate::partitions::remote::is_lost;
 
 impl ManifestWriter<'_> {
-    /// Keeps the start of a log that is tiered for the first time. The leader of `written_in` then belonged to another history,
-    /// in which the same records may be deleted, and other records may precede them.
-    pub(super) async fn set_aside_if_foreign(
+    /// Keeps the start of the log if the leader of `written_in` belonged to another history, which may have deleted the same
+    /// records. If the log is tiered for the first time, no remote records precede it either.
+    pub(super) async fn keep_own_start(
         &self,
         manifest: &mut Manifest,
         written_in: LeaderEpoch,
     ) -> Result<(), TieringError> {
         let start = self.local_range()?.start;
-        if manifest.start() == start || !self.partition.peek().remote.was_enabled_after(written_in) {
-            return Ok(());
+        let was_enabled = self.partition.peek().remote.was_enabled_after(written_in);
+        let is_newly_tiered =
+            was_enabled && manifest.start() != start && !self.read_log(Log::may_follow_uploads).await?;
+        if is_newly_tiered && !manifest.segments().is_empty() {
+            self.diverge(manifest, manifest.start());
         }
-        if !self.read_log(Log::may_follow_uploads).await? {
-            if !manifest.segments().is_empty() {
-                self.diverge(manifest, manifest.start());
-            }
-            manifest.limit_start(start);
+        if is_newly_tiered || self.is_restored_since(written_in) {
+            manifest.limit_start(start.max(self.partition.peek().remote.start()));
         }
         Ok(())
+    }
+
+    /// Whether the leader epochs show a restore or a quorum recovery since a manifest of `written_in`.
+    fn is_restored_since(&self, written_in: LeaderEpoch) -> bool {
+        let reuses_epoch =
+            written_in == self.epoch && self.partition.peek().remote.writes.committed().is_none();
+        reuses_epoch || is_leader_epoch_gap(written_in, self.epoch)
     }
 
     /// Applies the partition's last restore in place to the manifest of the leader of `written_in`.
@@ -160,9 +167,9 @@ impl ManifestWriter<'_> {
     /// Whether the decision to disable tiering covers the remote segments. A config that merely is in the metadata
     /// may have been changed in a part of it that was lost.
     pub(super) async fn may_clear(&self, listing: &Listing) -> Result<bool, TieringError> {
-        let (saw_deletion, is_disabled, committed) = {
+        let (saw_deletion, is_disabled) = {
             let remote = &self.partition.peek().remote;
-            (remote.saw_deletion(), remote.is_disabled(), remote.writes.committed())
+            (remote.saw_deletion(), remote.is_disabled())
         };
         if saw_deletion || listing.segments().is_empty() || is_planted!(RecoveredTieringPurged) {
             return Ok(true);
@@ -177,8 +184,7 @@ impl ManifestWriter<'_> {
         let metadata = self.plane.options.published.get();
         let is_set =
             metadata.image.configs(&topic).is_some_and(|it| it.contains_key("remote.storage.enable"));
-        let reuses_epoch = newest.epoch == self.epoch && committed.is_none();
-        let is_restored = reuses_epoch || is_leader_epoch_gap(newest.epoch, self.epoch);
+        let is_restored = self.is_restored_since(newest.epoch);
         Ok((is_set || is_disabled) && !is_restored && self.divergence(&manifest).await?.is_none())
     }
 
