@@ -241,11 +241,9 @@ impl DataPlane {
 
     /// Returns a log that shows `image` to be older than the partitions. Call before the first metadata step.
     pub async fn log_ahead_of(&self, image: &metadata::Image) -> Option<std::path::PathBuf> {
-        // A migration has checked the logs.
-        if self.plane.trash.context.is_migrating() {
-            return None;
-        }
-        self.applier.lock().await.log_ahead_of(image)
+        let ahead = self.applier.lock().await.log_ahead_of(image);
+        // A migration has checked the metadata, but not the leader epoch of each batch.
+        ahead.filter(|_| !self.plane.trash.context.is_migrating())
     }
 
     /// Applies a metadata step. Call once per step, in log order, and await each call.
