@@ -330,9 +330,9 @@ impl RemoteLog {
         self.start_when_enabled
     }
 
-    /// Whether tiering was enabled after a manifest of epoch `written_in`, and no deletion accounts for that manifest.
+    /// Whether tiering was enabled after a manifest of epoch `written_in`.
     pub fn was_enabled_after(&self, written_in: LeaderEpoch) -> bool {
-        !self.saw_deletion && self.enabled_in >= Some(written_in)
+        self.enabled_in >= Some(written_in)
     }
 
     /// Records the last stable offset that keeps a due segment from its upload, and returns for how long it has.

@@ -21,8 +21,6 @@ use crate::transactions::AbortedTxn;
 /// Files with the log start offset and one fixed-width value of the batch before it. They are only hints, so they are not
 /// synced. Release 0.4 rejects a second value in the first file.
 const HINT_FILES: [&str; 2] = [LAST_DELETED_BATCH_FILE, LAST_DELETED_TIMESTAMP_FILE];
-/// Takes the place of the CRC in a log that has restarted.
-const UNKNOWN_CRC: &str = "--------";
 /// The size limit of such a file.
 const HINT_BYTES_MAX: u64 = 64;
 
@@ -197,20 +195,8 @@ impl Log {
         self.read_hint(LAST_DELETED_TIMESTAMP_FILE)?.parse().ok().map(Timestamp::new)
     }
 
-    /// Whether uploaded records may precede the log: it has deleted records while it was tiered, or starts where it has
-    /// restarted.
-    pub fn may_follow_uploads(&self) -> bool {
-        match read_file(self.disk.as_ref(), &self.dir.join(LAST_DELETED_BATCH_FILE), HINT_BYTES_MAX) {
-            Ok(line) if line.trim_ascii_end().ends_with(UNKNOWN_CRC.as_bytes()) => {
-                self.read_hint(LAST_DELETED_BATCH_FILE).is_some()
-            }
-            Ok(_) => true,
-            Err(error) => error.kind() != io::ErrorKind::NotFound,
-        }
-    }
-
-    /// Removes those values from a log that restarts at `start`, because its new records may continue another history.
-    pub(super) fn forget_last_deleted_batch(&self, start: Offset) {
+    /// Removes those values from a log that restarts, because its new records may continue another history.
+    pub(super) fn forget_last_deleted_batch(&self) {
         for name in HINT_FILES {
             let path = self.dir.join(name);
             if self.disk.exists(&path).unwrap_or(false)
@@ -218,9 +204,6 @@ impl Log {
             {
                 tracing::debug!(dir = %self.dir.display(), %error, "cannot remove {name}");
             }
-        }
-        if start > Offset::ZERO {
-            self.write_hint(LAST_DELETED_BATCH_FILE, start, UNKNOWN_CRC);
         }
     }
 

@@ -285,7 +285,7 @@ impl Log {
         }
         (self.assumed_epoch, self.manifest.was_rolled_back) = (None, false);
         self.manifest.contents.suspect = None;
-        self.forget_last_deleted_batch(start);
+        self.forget_last_deleted_batch();
         let old = std::mem::replace(&mut self.segments, vec![LogSegment::new(start, 0)]);
         // Nothing counts as durable until the removal of the old segments is synced.
         (self.start_offset, self.end_offset, self.recovery_point) = (start, start, Offset::ZERO);

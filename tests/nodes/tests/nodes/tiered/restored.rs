@@ -17,7 +17,9 @@ use super::{
 };
 use crate::restored_offsets::{delete, restore};
 use crate::support::mounted::MOUNT;
-use crate::support::records::{batch, configure, delete_records, leader, offset_at, produce, wait_for_isr};
+use crate::support::records::{
+    batch, configure, delete_records, leader, offset_at, produce, reassign, wait_for_isr,
+};
 use crate::support::{Client, Cluster, run};
 
 /// Longer than the longest backoff.
@@ -90,6 +92,14 @@ impl Site {
             disk
         })
         .await;
+    }
+
+    /// Moves the only replica away and back, so that it knows nothing of the records before its start.
+    async fn replace_log(&self) {
+        for node in [1, 2] {
+            reassign(&self.leader, "t", &[node]).await;
+            wait_for_isr(&self.leader, "t", &format!("{node} [{node}]")).await;
+        }
     }
 
     /// Writes records of the same size as those of `write`, but with other values.
@@ -228,7 +238,10 @@ fn a_restored_log_keeps_the_records_that_the_lost_history_has_deleted() {
 #[test]
 fn a_log_that_is_tiered_for_the_first_time_keeps_its_start() {
     // The other history ends at or after the start of this one, or has deleted records that this one has.
-    for (other, own_start) in [(0..31, 30), (0..40, 30), (15..40, 0)] {
+    let cases = [(0..31, 30), (0..40, 30), (15..40, 0), (15..40, 6)];
+    for ((other, own_start), is_new_replica) in
+        cases.into_iter().flat_map(|it| [(it.clone(), false), (it, true)])
+    {
         run(async {
             let mut site = Site::start(2, &CONFIGS[1..]).await;
             write(&site.leader, 0..20).await;
@@ -240,6 +253,9 @@ fn a_log_that_is_tiered_for_the_first_time_keeps_its_start() {
             site.restore(&backup).await;
             write(&site.leader, 20..50).await;
             delete_records(&site.leader, "t", own_start, 5_000).await;
+            if is_new_replica {
+                site.replace_log().await;
+            }
             site.set("remote.storage.enable", "true").await;
             site.check(own_start..50, &others).await;
             site.cluster.stop_all().await;
@@ -366,6 +382,24 @@ fn setting_lost_configs_again_makes_the_remote_records_readable() {
             site.cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn a_new_replica_continues_the_remote_records_after_a_lost_config_by_its_first_batch() {
+    run(async {
+        let mut site = Site::start(2, &[CONFIGS[1], ("local.retention.bytes", "1000")]).await;
+        let backup = [1, 2].map(|node| site.cluster.disk(node).deep_copy());
+        site.set("remote.storage.enable", "true").await;
+        write(&site.leader, 0..40).await;
+        let uploaded = site.uploaded().await;
+        site.restore_metadata(&backup).await;
+        assert!(offset_at(&site.leader, "t", EARLIEST).await > 0);
+        site.replace_log().await;
+        site.set(CONFIGS[2].0, CONFIGS[2].1).await;
+        site.set("remote.storage.enable", "true").await;
+        site.check(0..40, &uploaded).await;
+        site.cluster.stop_all().await;
+    });
 }
 
 #[test]

@@ -230,6 +230,15 @@ fn a_sole_replica_reports_oldest_segments_that_vanished_with_the_files_that_list
 
 #[test]
 fn flipped_epochs_in_two_logs_without_manifests_are_repaired() {
+    check_flipped_epochs(false);
+}
+
+#[test]
+fn flipped_epochs_are_repaired_during_a_migration_too() {
+    check_flipped_epochs(true);
+}
+
+fn check_flipped_epochs(is_migrating: bool) {
     run(async {
         let mut cluster = Cluster::start_configured(1, 3, "min.insync.replicas=2\n").await;
         let client = cluster.client(2).await;
@@ -241,6 +250,10 @@ fn flipped_epochs_in_two_logs_without_manifests_are_repaired() {
         for node in [3, 2] {
             cluster.kill_for_restart(node);
             sleep(Duration::from_secs(15)).await;
+        }
+        if is_migrating {
+            let journal = Path::new("/data").join(log::trash::MIGRATION_JOURNAL);
+            disk::write_atomically(cluster.disk(2), &journal, b"{}").expect("no fault");
         }
         for dir in ["/data/t-0", "/data/u-0"].map(Path::new) {
             cluster.disk(2).flip(&dir.join("00000000000000000000.log"), 15, 64).expect("it exists");

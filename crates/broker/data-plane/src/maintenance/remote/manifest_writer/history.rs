@@ -13,7 +13,7 @@ use std::ops::Range;
 use log::{Log, LogError};
 use metadata::ConfigResource;
 use model::recovery::is_leader_epoch_gap;
-use model::{LeaderEpoch, Offset, is_planted};
+use model::{LeaderEpoch, Offset, TrashCause, is_planted};
 use records::batch::Batches;
 use tiering::{Listing, LocalLog, Manifest, RecoveredSegment, RemoteEpochs, RemoteRestore, RemoteSegment};
 
@@ -22,24 +22,42 @@ use crate::partitions::partition::Partition;
 use crate::partitions::remote::is_lost;
 
 impl ManifestWriter<'_> {
-    /// Keeps the start of the log if the leader of `written_in` belonged to another history, which may have deleted the same
-    /// records. If the log is tiered for the first time, no remote records precede it either.
+    /// Keeps the start of the log if the leader of `written_in` may have belonged to another history. That can have deleted the
+    /// same records, or have other records before them.
     pub(super) async fn keep_own_start(
         &self,
         manifest: &mut Manifest,
         written_in: LeaderEpoch,
     ) -> Result<(), TieringError> {
         let start = self.local_range()?.start;
-        let was_enabled = self.partition.peek().remote.was_enabled_after(written_in);
-        let is_newly_tiered =
-            was_enabled && manifest.start() != start && !self.read_log(Log::may_follow_uploads).await?;
-        if is_newly_tiered && !manifest.segments().is_empty() {
+        let (deleted_below, was_enabled) = {
+            let remote = &self.partition.peek().remote;
+            (remote.start(), remote.was_enabled_after(written_in))
+        };
+        let has_earlier =
+            manifest.segments().first().is_some_and(|it| it.base().max(manifest.start()) < start);
+        if was_enabled && has_earlier && deleted_below < start && !self.continues(manifest, start).await? {
             self.diverge(manifest, manifest.start());
         }
-        if is_newly_tiered || self.is_restored_since(written_in) {
-            manifest.limit_start(start.max(self.partition.peek().remote.start()));
+        if was_enabled || self.is_restored_since(written_in) {
+            manifest.limit_start(start.max(deleted_below));
         }
         Ok(())
+    }
+
+    /// Whether a log that has just become tiered continues the remote records before its `start`, as after a quorum recovery
+    /// has lost the config. Only a tiered log records the batch before its start. A new replica has only its first batch to compare.
+    async fn continues(&self, manifest: &Manifest, start: Offset) -> Result<bool, TieringError> {
+        let (last_deleted, cause) =
+            self.read_log(|log| (log.last_deleted_batch(), log.start_reason())).await?;
+        if last_deleted.is_some() {
+            return Ok(true);
+        }
+        let is_comparable = cause != Some(TrashCause::RecordsDeleted) && start < self.local_range()?.end;
+        match manifest.find(start).filter(|it| is_comparable && it.base() <= start) {
+            Some(segment) => Ok(self.first_difference(segment, start..start.next()).await?.is_none()),
+            None => Ok(false),
+        }
     }
 
     /// Whether the leader epochs show a restore or a quorum recovery since a manifest of `written_in`.
