@@ -73,12 +73,14 @@ impl Inventory {
         }
     }
 
-    /// Reports that only the `damaged` logs lost records since the broker ran with `previous_epoch`.
+    /// Reports that only the `damaged` logs lost records since the broker ran with `previous_epoch`. A broker has no
+    /// such epoch after an unclean shutdown, or after a migration from ZooKeeper.
     ///
     /// The request's own `previous_broker_epoch` must stay unset, so that a controller that ignores this field
     /// assumes a loss in every log.
-    pub fn with_damage(self, previous_epoch: BrokerEpoch, damaged: &[&TopicPartition]) -> Self {
-        Self { damage: Some(write_logs(previous_epoch.get().to_be_bytes().to_vec(), damaged)), ..self }
+    pub fn with_damage(self, previous_epoch: Option<BrokerEpoch>, damaged: &[&TopicPartition]) -> Self {
+        let previous_epoch = previous_epoch.map_or(-1, BrokerEpoch::get);
+        Self { damage: Some(write_logs(previous_epoch.to_be_bytes().to_vec(), damaged)), ..self }
     }
 
     /// Reports the ends of the logs that could be opened. The result is smallest if they are sorted by topic.
@@ -125,7 +127,7 @@ pub fn read(request: &BrokerRegistrationRequest, each: impl FnMut(&str, Partitio
 }
 
 /// Calls `each` for every log that a registration reports as damaged, and returns the broker's previous epoch. Returns
-/// `None` if the report is missing or invalid.
+/// `None` if the report is missing or invalid, or has no epoch.
 pub fn read_damage(
     request: &BrokerRegistrationRequest,
     each: impl FnMut(&str, PartitionIndex),

@@ -219,8 +219,9 @@ pub fn remove_incarnation(
     };
     let outdated = match lost_tails {
         LostTails::All(outdated) => outdated,
-        // Without ELR, the last ISR member would otherwise lead at once with a log that is known to be damaged.
-        LostTails::Only(damaged) if !view.elr_enabled() => damaged,
+        // Without ELR, the last ISR member would otherwise lead at once with a log that is known to be damaged. An
+        // import has no last known ELR either, so only a comparison of all logs finds the next best one.
+        LostTails::Only(damaged) if !view.elr_enabled() || !is_registered => damaged,
         LostTails::Only(_) => &BTreeSet::new(),
     };
     let is_intact = is_registered && matches!(lost_tails, LostTails::Only(damaged) if damaged.is_empty());
@@ -230,18 +231,21 @@ pub fn remove_incarnation(
         .filter(|partition_id| !missing.contains(partition_id) && !outdated.contains(partition_id))
         .partition(has_lost_tail);
     update_partitions(view, BrokerEvent::Deactivated(node), intact, records);
-    let first_damaged = records.len();
-    update_partitions(view, BrokerEvent::LostData(node, DataLoss::Tail), damaged, records);
-    let outdated = outdated.difference(missing).copied();
-    update_partitions(view, BrokerEvent::LostData(node, DataLoss::Outdated), outdated, records);
-    let cause = match lost_tails {
-        LostTails::Only(_) if is_registered => ChangeCause::LogDamaged,
-        _ => ChangeCause::UncleanRestart,
+    let (tail_cause, outdated_cause) = match lost_tails {
+        LostTails::Only(_) if is_registered => (ChangeCause::LogDamaged, ChangeCause::LogDamaged),
+        LostTails::Only(_) => (ChangeCause::UncleanRestart, ChangeCause::LogDamaged),
+        LostTails::All(_) => (ChangeCause::UncleanRestart, ChangeCause::UncleanRestart),
     };
-    set_cause(&mut records[first_damaged..], cause, Some(node));
-    let first_missing = records.len();
-    update_partitions(view, BrokerEvent::LostData(node, DataLoss::Log), missing.iter().copied(), records);
-    set_cause(&mut records[first_missing..], ChangeCause::LogMissing, Some(node));
+    let losses = [
+        (DataLoss::Tail, tail_cause, damaged),
+        (DataLoss::Outdated, outdated_cause, outdated.difference(missing).copied().collect()),
+        (DataLoss::Log, ChangeCause::LogMissing, missing.iter().copied().collect()),
+    ];
+    for (loss, cause, partitions) in losses {
+        let first = records.len();
+        update_partitions(view, BrokerEvent::LostData(node, loss), partitions, records);
+        set_cause(&mut records[first..], cause, Some(node));
+    }
 }
 
 /// Handles failed log directories: moves leaderships away from their replicas, and updates the registration.

@@ -2,6 +2,7 @@
 
 mod clients;
 mod controllers;
+mod damage;
 mod deletions;
 mod histories;
 mod killed;

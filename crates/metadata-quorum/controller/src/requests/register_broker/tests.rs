@@ -48,7 +48,7 @@ fn request(input: &str) -> BrokerRegistrationRequest {
         (Some(logs), _) if fields.contains_key("damaged") => {
             let partition = PartitionIndex::new(ids(fields["damaged"])[0]);
             let damaged = TopicPartition { topic: TopicName::new("t").expect("a name"), partition };
-            let epoch = model::BrokerEpoch::new(number("ran_as", 101));
+            let epoch = model::BrokerEpoch::from_wire(number("ran_as", 101));
             inventory(logs, Coverage::Complete).with_damage(epoch, &[&damaged]).add_to(request)
         }
         (Some(logs), _) => inventory(logs, Coverage::Complete).add_to(request),
@@ -146,6 +146,23 @@ fn damaged_log_removes_the_broker_from_the_elr_of_that_partition_only() {
         [true, true],
         "the report is for another epoch"
     );
+}
+
+#[test]
+fn damaged_log_leaves_an_imported_elr_and_no_replica_is_preferred() {
+    let imported = "
+        feature eligible.leader.replicas.version=1
+        t-0 replicas=1,2 isr= elr=1
+        t-1 replicas=1,2 isr= elr=1
+    ";
+    let mut cluster = cluster(imported);
+    register(&mut cluster, "id=1 logs=0,1 damaged=1 ran_as=-1");
+    let topic = cluster.image.topic("t").expect("exists");
+    let counts = [0, 1].map(|index| {
+        let partition = topic.partition(PartitionIndex::new(index)).expect("exists");
+        (partition.elr.len(), partition.last_known_elr.len())
+    });
+    assert_eq!(counts, [(1, 0), (0, 0)]);
 }
 
 #[test]

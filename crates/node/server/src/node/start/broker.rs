@@ -92,9 +92,7 @@ impl NodeStartup {
         let (mut inventory, damaged) = (data.inventory().clone(), data.damaged_logs());
         if !damaged.is_empty() {
             lifecycle.clear_previous_epoch();
-            if let Some(epoch) = markers.epoch {
-                inventory = inventory.with_damage(epoch, &damaged.iter().collect::<Vec<_>>());
-            }
+            inventory = inventory.with_damage(markers.epoch, &damaged.iter().collect::<Vec<_>>());
         }
         lifecycle.set_inventory(inventory.with_unclean_stop(!markers.has_current_logs));
         lifecycle.stay_fenced_until(self.node_clock.may_stamp().clone());
