@@ -116,7 +116,8 @@ fn records_in_doubt_give_way_first_once_a_command_would_have_deleted_them() {
             let entries = trash::entries(&client).await;
             assert_eq!(first_offset(&entries, "busy"), Some(0));
             assert!(first_offset(&entries, "orders") > Some(0), "{entries:?}");
-            // The command's own entry was evicted, but still counts.
+            // The command's own entry was evicted, but still counts after a restart, which needs space itself.
+            set_free_space(&cluster, 1, 2 * THRESHOLD).await;
             cluster.stop(1).await;
             cluster.boot(1).await;
             cluster.ready(1).await;
