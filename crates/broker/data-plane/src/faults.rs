@@ -17,6 +17,7 @@ use replica::ReplicaRole;
 
 use crate::DataPlane;
 use crate::integrity::requested::verify_sample;
+use crate::partitions::faults::RetentionWait;
 use crate::partitions::partition::{PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 
@@ -24,6 +25,8 @@ use crate::partitions::plane::PlaneState;
 const TIMESTAMP_AHEAD_MAX_MS: i64 = 60_000;
 const RETENTION_IN_DOUBT: &str = "records have expired only by a clock jump or a long downtime. They stay until they expire \
                                   without it, or the disk is nearly full";
+const RETENTION_POSTPONED: &str = "records have expired only by a change of the config files. They stay for \
+                                   log.trash.retention.ms after it, or until the disk is nearly full";
 /// The number of damaged ranges that are reported for one replica.
 const RANGES_MAX: usize = 8;
 
@@ -58,6 +61,8 @@ pub enum FaultKind {
     RemovalWaiting,
     /// Compaction waits for disk space after a config change.
     CompactionPostponed,
+    /// A stricter retention in the config files does not apply yet.
+    RetentionPostponed,
     /// A reassignment, a copy or a move between log directories waits for this log.
     MoveWaiting,
     /// Without agreed settings, a config file may have moved records to the trash. It matters only if the files differ.
@@ -108,12 +113,16 @@ impl DataPlane {
             let is_stale = self.plane.metadata_status(Some(partition.key.0)) == MetadataStatus::Stale;
             let wait = if is_stale {
                 Some(WaitReason::StaleMetadata.to_string())
-            } else if state.faults.is_retention_in_doubt {
+            } else if state.faults.retention_wait == Some(RetentionWait::Clock) {
                 Some(RETENTION_IN_DOUBT.to_owned())
             } else {
                 timestamp_wait(&state, now)
             };
             let held = held.chain(wait.map(|reason| (FaultKind::RemovalWaiting, reason, None)));
+            let awaits_change = state.faults.retention_wait == Some(RetentionWait::ConfigFile);
+            let held = held.chain(
+                awaits_change.then(|| (FaultKind::RetentionPostponed, RETENTION_POSTPONED.to_owned(), None)),
+            );
             let is_postponed = state.faults.is_compaction_postponed && state.settings.topic.cleanup.compact;
             let held = held.chain(is_postponed.then(|| {
                 let reason = "the disk has too little space to compact the log after a config change";

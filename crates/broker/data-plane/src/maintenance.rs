@@ -1,7 +1,6 @@
 //! Background tasks: periodic log maintenance, compaction, tiering, and the handling of full or failed disks.
 
 pub mod cleaner;
-mod clock_wait;
 pub mod dir_reports;
 pub mod disk_space;
 mod expiry_hold;
@@ -10,4 +9,5 @@ pub mod peer_compression;
 pub mod periodic;
 pub mod remote;
 mod retention_schedule;
+mod retention_wait;
 pub mod trash;

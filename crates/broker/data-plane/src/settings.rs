@@ -125,6 +125,7 @@ impl TopicSettings {
             index_interval_bytes: topic.index_interval_bytes,
             index_bytes_max: topic.segment_index_bytes,
             producer_expiration: node.log.producer_expiration,
+            is_tiered: topic.remote.is_enabled,
         };
         let leader = LeaderOptions {
             lag_max: node.replication.lag_time_max,

@@ -17,7 +17,7 @@ pub struct LogStart {
     pub local: Offset,
     /// Records below this offset are known to be deleted.
     pub deleted_below: Offset,
-    /// The local log start offset when this replica saw tiering being enabled.
+    /// A log start offset that this replica had before tiering was enabled.
     pub when_enabled: Offset,
     /// Whether this replica saw tiering being disabled before that, which gave up the remote records.
     pub was_disabled: bool,

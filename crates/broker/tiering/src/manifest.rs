@@ -89,6 +89,16 @@ impl RemoteTrashEntry {
         self.note.cause == TrashCause::Truncated
     }
 
+    /// Limits a diverged entry to the selected segments, and returns whether any remain.
+    pub(crate) fn retain_segments(&mut self, is_selected: impl FnMut(&RemoteSegment) -> bool) -> bool {
+        self.segments.retain(is_selected);
+        let offsets = self.segments.iter().map(|it| it.base()..it.end);
+        if let Some(all) = offsets.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end)) {
+            self.offsets = all;
+        }
+        !self.segments.is_empty()
+    }
+
     /// Whether its segments are known to be of another history. Those that were merely unlisted cannot return either,
     /// but an ordinary crash can leave them, so they are not reported and expire like other entries.
     pub fn is_other_history(&self) -> bool {

@@ -3,6 +3,8 @@
 //! The chain is built backward from the local log, so that it has the local log's history: leader epochs never
 //! decrease along it, and each segment was uploaded before the next. A chain that would strand older segments behind a hole is rejected.
 
+use std::collections::BTreeSet;
+
 use model::{LeaderEpoch, Offset, Timestamp};
 
 use crate::gap::Gap;
@@ -67,6 +69,11 @@ impl Manifest {
             rebuilt.add(segment, &RemoteEpochs::new(within));
         }
         rebuilt.add_diverged(self.diverged.iter().copied().chain(all));
+        // The chain may have taken segments back that were listed as diverged.
+        let diverged: BTreeSet<_> = rebuilt.diverged.iter().map(|it| it.id).collect();
+        rebuilt
+            .trash
+            .retain_mut(|it| !it.is_diverged() || it.retain_segments(|it| diverged.contains(&it.id)));
         Ok(rebuilt)
     }
 

@@ -48,7 +48,9 @@ pub fn removal_waits(
         // A fault without a topic applies to all replicas of the broker.
         for fault in facts.faults.iter().filter(|it| it.topic == topic || it.topic.is_empty()) {
             let reason = match fault.kind {
-                fault_kind::REMOVAL_WAITING | fault_kind::COMPACTION_POSTPONED => fault.error.clone(),
+                fault_kind::REMOVAL_WAITING
+                | fault_kind::COMPACTION_POSTPONED
+                | fault_kind::RETENTION_POSTPONED => fault.error.clone(),
                 fault_kind::DELETION_HELD => format!("{} is held since the migration", fault.error),
                 fault_kind::TIERING_UNSET => "the topic has lost remote.storage.enable".to_owned(),
                 _ => continue,

@@ -7,6 +7,7 @@
 //! start OFFSET CAUSE
 //! deleted END
 //! unexplained START
+//! untiered
 //! segment BASE END SIZE MAX_TIMESTAMP DIGEST GAPS_END IS_CLOSED FIRST_CRC
 //! snapshot OFFSET CRC
 //! damage SEGMENT START END FIRST_BYTE END_BYTE CAUSE UNSTABLE_FROM
@@ -53,6 +54,8 @@ pub(crate) struct LogManifest {
     pub deleted_end: Option<Offset>,
     /// The start of the offsets before the first segment whose deletion no remaining file shows.
     pub unexplained_start: Option<Offset>,
+    /// Whether the topic was not tiered when the log start offset last advanced.
+    pub has_untiered_start: bool,
     /// The synced part of each listed segment, by base offset.
     pub segments: BTreeMap<Offset, SegmentSummary>,
     /// The CRC of each producer snapshot that this log has written. Kafka's format does not show where a snapshot belongs.
@@ -145,6 +148,7 @@ impl LogManifest {
             "start" => self.start = fields.offset().zip(TrashCause::from_name(fields.word()?)),
             "deleted" => self.deleted_end = fields.offset(),
             "unexplained" => self.unexplained_start = fields.offset(),
+            "untiered" => self.has_untiered_start = true,
             "segment" => {
                 let summary = SegmentSummary::parse(&mut fields)?;
                 self.segments.insert(summary.base, summary);
@@ -183,6 +187,7 @@ impl LogManifest {
         text.extend(self.start.map(|(offset, cause)| format!("start {offset} {}\n", cause.name())));
         text.extend(self.deleted_end.map(|it| format!("deleted {it}\n")));
         text.extend(self.unexplained_start.map(|it| format!("unexplained {it}\n")));
+        text.extend(self.has_untiered_start.then_some("untiered\n"));
         text.extend(self.segments.values().map(|it| format!("segment {it}\n")));
         text.extend(self.snapshots.iter().map(|(offset, crc)| format!("snapshot {offset} {crc}\n")));
         text.extend(self.damage.iter().map(|Damage { offsets, segment, cause, span, unstable_from }| {

@@ -20,6 +20,8 @@ pub struct LogConfig {
     pub index_bytes_max: u32,
     /// `producer.id.expiration.ms`: the time after which the state of an idle producer is dropped.
     pub producer_expiration: Duration,
+    /// `remote.storage.enable`: whether the topic may have records before the log start offset.
+    pub is_tiered: bool,
 }
 
 impl Default for LogConfig {
@@ -32,6 +34,7 @@ impl Default for LogConfig {
             index_interval_bytes: 4_096,
             index_bytes_max: 10 << 20,
             producer_expiration: Duration::from_secs(24 * 3_600),
+            is_tiered: false,
         }
     }
 }

@@ -67,6 +67,8 @@ pub mod fault_kind {
     pub const MOVE_WAITING: i8 = 17;
     /// A gap between segments may be compaction or a loss, and the replicas that can decide it are unavailable.
     pub const GAP_UNDECIDED: i8 = 18;
+    /// A stricter retention in the config files does not apply yet.
+    pub const RETENTION_POSTPONED: i8 = 19;
 }
 
 impl MirrorPartitionStatus {

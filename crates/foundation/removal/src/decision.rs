@@ -181,6 +181,9 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
     if let Some((earlier, reason)) = &retention.change
         && !earlier.remove(records, time.presumed)
     {
+        if retention.awaits_change {
+            return RETAIN;
+        }
         // `doctor` does not report the result of a command, so that cause must not hide a wrong clock.
         if !reason.cause.is_unrequested() && !limits.remove(records, time.confirmed) {
             return clock_in_doubt(settled);

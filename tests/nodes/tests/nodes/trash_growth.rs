@@ -1,4 +1,4 @@
-//! Logs that grow again after a wrong clock or a mistyped default has expired their records.
+//! Logs that grow again after a wrong clock, a config file or a mistyped default has expired their records.
 
 use std::time::Duration;
 
@@ -203,6 +203,42 @@ fn the_largest_log_gives_way_first_among_those_that_one_change_has_emptied() {
         let entries = trash::entries(&client).await;
         assert_eq!(first_offset(&entries, "orders"), Some(0));
         assert!(first_offset(&entries, "busy") > Some(45), "{entries:?}");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_mistaken_file_leaves_records_in_the_logs_that_compaction_or_delete_records_limits() {
+    run(async {
+        let (mut cluster, client) = start(1, 1_000).await;
+        create_on(&client, "table", &[1], &[SMALL[0], ("cleanup.policy", "compact,delete")]).await;
+        wait_for_isr(&client, "table", "1 [1]").await;
+        assert_eq!(produce(&client, "table", -1, keyed("k", Some("v"))).await, Ok(0));
+        cluster.stop(1).await;
+        cluster.extra = format!("{CONFIG}log.retention.ms=2000\n").leak();
+        cluster.boot(1).await;
+        sleep(Duration::from_secs(30)).await;
+        let client = cluster.client(1).await;
+        // The consumer's request comes after the new retention.
+        delete_records(&client, "busy", 45, 5_000).await;
+        write(&client, "busy", 45..50).await;
+        sleep(Duration::from_secs(30)).await;
+        let starts = async || {
+            let mut starts = Vec::new();
+            for name in ["orders", "busy", "table"] {
+                starts.push(offset_at(&client, name, EARLIEST).await);
+            }
+            starts
+        };
+        assert_eq!(starts().await, [30, 45, 0]);
+        let facts = client.invoke(DescribeNode {}).await.expect("the facts");
+        let faults = facts.records.expect("it is a broker").faults;
+        assert_eq!(faults.iter().filter(|it| it.kind == fault_kind::RETENTION_POSTPONED).count(), 2);
+
+        // The wait ends with the period of the trash.
+        configure(&client, 4, "", "log.trash.retention.ms", "120000").await;
+        sleep(Duration::from_secs(150)).await;
+        assert_eq!(starts().await, [30, 50, 1]);
         cluster.stop_all().await;
     });
 }

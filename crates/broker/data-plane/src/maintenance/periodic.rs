@@ -16,9 +16,10 @@ use model::{AgreedTime, MetadataStatus, Millis, Offset};
 use replica::LeaderInput;
 
 use crate::maintenance::cleaner::size_limit;
-use crate::maintenance::clock_wait::ClockWait;
 use crate::maintenance::remote::local;
 use crate::maintenance::retention_schedule::{self, bounded};
+use crate::maintenance::retention_wait::RetentionWaits;
+use crate::partitions::faults::RetentionWait;
 use crate::partitions::partition::{Partition, PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
 use crate::partitions::removal_plan::RetentionPlan;
@@ -225,7 +226,7 @@ async fn apply_retention_to_each(plane: &Arc<PlaneState>, partitions: Vec<Arc<Pa
         let time = plane.options.clock.agreed();
         // Every removal would wait, and the cause may be a disk that hangs.
         let is_current = |it: &Arc<Partition>| plane.metadata_status(Some(it.key.0)) != MetadataStatus::Stale;
-        let waits = ClockWait::measure(&plane, plane.partitions().into_iter().filter(is_current));
+        let waits = RetentionWaits::measure(&plane, plane.partitions().into_iter().filter(is_current));
         for partition in partitions.into_iter().filter(is_current) {
             apply_retention_to(&plane, &partition, time, &waits);
         }
@@ -239,7 +240,7 @@ fn pause_remote_retention(plane: &PlaneState, is_paused: bool) {
     }
 }
 
-fn apply_retention_to(plane: &PlaneState, partition: &Partition, time: AgreedTime, waits: &ClockWait) {
+fn apply_retention_to(plane: &PlaneState, partition: &Partition, time: AgreedTime, waits: &RetentionWaits) {
     let metadata = plane.options.published.get();
     let mut state = partition.write();
     report_held_retention(&mut state, time.presumed);
@@ -247,15 +248,14 @@ fn apply_retention_to(plane: &PlaneState, partition: &Partition, time: AgreedTim
         plane.trash.history.note_log_end(partition.key, log.end_offset());
     }
     let ready = ready_plan(plane, partition.key, &state);
-    state.faults.is_retention_in_doubt = false;
+    state.faults.retention_wait = None;
     let retained = if state.settings.topic.remote.is_enabled {
         local::retain(plane, partition, &mut state)
     } else if state.check_tiering_config(&metadata.image, &partition.name) {
         tracing::warn!(partition = %partition.name, "retention is paused, because the topic has lost remote.storage.enable; run `kastle doctor`");
         Ok(0)
     } else {
-        let waits_for_clock = waits.applies_to(plane, partition, &state);
-        apply_untiered_retention(plane, partition.key, &mut state, waits_for_clock)
+        apply_untiered_retention(plane, partition, &mut state, waits)
     };
     // The plan is left over if retention no longer applies, as after a leader change.
     state.retention_plan.take_if(|plan| Some(*plan) == ready);
@@ -303,11 +303,11 @@ fn report_held_retention(state: &mut PartitionState, wall: model::Timestamp) {
 /// is short of space does not wait for its leader.
 fn apply_untiered_retention(
     plane: &PlaneState,
-    key: PartitionKey,
+    partition: &Partition,
     state: &mut PartitionState,
-    waits_for_clock: bool,
+    waits: &RetentionWaits,
 ) -> Result<usize, LogError> {
-    let space = &plane.dirs.space;
+    let (key, space) = (partition.key, &plane.dirs.space);
     let needs_space = space.is_short(state.dir) || space.level(state.dir) == SpaceLevel::Critical;
     let applies = (state.as_leader().is_ok() || needs_space) && !state.settings.follows_source_start();
     // A leader also checks each produced batch.
@@ -317,10 +317,10 @@ fn apply_untiered_retention(
         plane.trash.history.observe_codec(key.0, codec);
     }
     let mut retention = plane.retention(key, &state.settings);
-    retention.clock_wait = waits_for_clock.then(|| plane.options.clock.lead_for(retention.longest_age()));
     if !applies || retention.limits == RetentionLimits::default() {
         return Ok(0);
     }
+    waits.apply(plane, partition, state, &mut retention);
     let now = plane.options.clock.agreed().presumed;
     retention.uncounted_bytes = size_limit::uncounted_bytes(state, now)?;
     let committed = state.replica.high_watermark();
@@ -328,11 +328,16 @@ fn apply_untiered_retention(
     let steps =
         plane.retention_steps((key, state.dir), (log, &mut state.retention_plan), &retention, committed)?;
     let deleted = steps.iter().map(|(start, disposal)| log.delete_segments_below(*start, disposal)).sum();
-    if waits_for_clock && state.retention_plan.is_none() {
+    let wait = match retention.awaits_change {
+        true => Some((RetentionWait::ConfigFile, retention.limits)),
+        false => retention
+            .clock_wait
+            .map(|_| (RetentionWait::Clock, RetentionLimits { bytes: None, ..retention.limits })),
+    };
+    if let Some((wait, limits)) = wait.filter(|_| state.retention_plan.is_none()) {
         let now = plane.retention_evidence(key.0, state.dir, &retention).time.presumed;
-        let by_age = RetentionLimits { bytes: None, ..retention.limits };
-        state.faults.is_retention_in_doubt =
-            log.start_after_retention(&by_age, now, committed)? > log.start_offset();
+        let is_due = log.start_after_retention(&limits, now, committed)? > log.start_offset();
+        state.faults.retention_wait = is_due.then_some(wait);
     }
     deleted
 }

@@ -32,8 +32,8 @@ pub struct FaultState {
     pub copy_error: Option<String>,
     /// Whether the last pass was postponed because it could evict trash entries.
     pub is_compaction_postponed: bool,
-    /// Whether the last retention check left records that have expired only by a clock in doubt.
-    pub is_retention_in_doubt: bool,
+    /// The reason why the last retention check left expired records in the log.
+    pub retention_wait: Option<RetentionWait>,
     /// The reason why the coordinator shard did not load, and the leader epoch of the attempt.
     pub shard_error: Option<(LeaderEpoch, String)>,
     /// The unreadable remote segments, by base offset.
@@ -51,6 +51,15 @@ pub struct FaultState {
     pub awaits_retry: bool,
     /// Some offsets from which records were fetched, each with the time of its first fetch or its last repetition.
     fetches: [Option<(Offset, Millis)>; FETCHES_MAX],
+}
+
+/// The only cause by which records have expired, while they stay in their log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetentionWait {
+    /// A clock in doubt.
+    Clock,
+    /// A stricter limit in the config files.
+    ConfigFile,
 }
 
 /// A remote segment that cannot be read.

@@ -154,8 +154,20 @@ fn check_moves(node: &NodeObservation, report: &mut HealthReport) {
     }
 }
 
-/// Reports the compactions that wait for disk space.
+/// Reports the retention and the compactions that wait after a config change.
 fn check_postponed(node: &NodeObservation, report: &mut HealthReport) {
+    let names: Vec<String> = node.faults(fault_kind::RETENTION_POSTPONED).map(name).collect();
+    if !names.is_empty() {
+        let (id, names) = (node.id, text::some_of(&names));
+        report.warn(
+            (Check::Records, "retention-postponed"),
+            &[id],
+            format!("broker {id} still has records that a change of its config file will remove: {names}"),
+            "if the stricter retention was a mistake, correct the file on every broker that has it, and restart them. \
+             Otherwise it applies after log.trash.retention.ms, or once the disk is nearly full. `kastle records delete` \
+             removes records now",
+        );
+    }
     let names: Vec<String> = node.faults(fault_kind::COMPACTION_POSTPONED).map(name).collect();
     if !names.is_empty() {
         let (id, names) = (node.id, text::some_of(&names));

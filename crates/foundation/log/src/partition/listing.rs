@@ -57,6 +57,18 @@ impl Log {
             .map(|(_, cause)| cause)
     }
 
+    /// Whether the topic was not tiered when the log start offset last advanced, so that it has lost the earlier records.
+    pub fn has_untiered_start(&self) -> bool {
+        self.manifest.contents.has_untiered_start
+    }
+
+    /// Updates [`Self::has_untiered_start`] after the log start offset has changed.
+    pub(super) fn note_tiering(&mut self) {
+        let is_untiered = !self.config.is_tiered && self.start_offset > Offset::ZERO;
+        self.manifest.is_dirty |= self.manifest.contents.has_untiered_start != is_untiered;
+        self.manifest.contents.has_untiered_start = is_untiered;
+    }
+
     /// Returns a number that changes when batches are removed, replaced or found damaged.
     pub fn revision(&self) -> u64 {
         (u64::from(self.manifest.contents.generation) << 32).wrapping_add(self.truncations)

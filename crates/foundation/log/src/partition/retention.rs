@@ -42,6 +42,7 @@ impl Log {
         }
         self.start_offset = start;
         self.set_unexplained_start(start);
+        self.note_tiering();
         self.manifest.contents.start = disposal.reason().map(|it| (start, it.cause));
         self.manifest.is_dirty |= self.manifest.contents.start.is_some();
         self.record_outcomes();

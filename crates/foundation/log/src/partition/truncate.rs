@@ -293,6 +293,7 @@ impl Log {
         self.first_dirty_max = self.first_dirty_max.min(start);
         self.epochs.clear();
         self.set_unexplained_start(start);
+        self.note_tiering();
         self.producers = Default::default();
         // Remove the newest segment first, so that a crash leaves no gap.
         for segment in old.iter().rev() {

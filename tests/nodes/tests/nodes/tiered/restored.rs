@@ -20,7 +20,7 @@ use crate::support::mounted::MOUNT;
 use crate::support::records::{
     batch, configure, delete_records, leader, offset_at, produce, reassign, wait_for_isr,
 };
-use crate::support::{Client, Cluster, run};
+use crate::support::{Client, Cluster, run, trash};
 
 /// Longer than the longest backoff.
 const RETRY: Duration = Duration::from_secs(31);
@@ -114,6 +114,18 @@ impl Site {
 
     async fn set(&self, key: &str, value: &str) {
         configure(&self.leader, 2, "t", key, value).await;
+    }
+
+    async fn enable_tiering(&mut self, is_leader_down: bool) {
+        if !is_leader_down {
+            return self.set("remote.storage.enable", "true").await;
+        }
+        self.cluster.stop(2).await;
+        configure(&self.cluster.client(1).await, 2, "t", "remote.storage.enable", "true").await;
+        self.cluster.boot(2).await;
+        self.cluster.ready(2).await;
+        self.leader = self.cluster.client(2).await;
+        wait_for_isr(&self.leader, "t", "2 [2]").await;
     }
 
     async fn uploaded(&self) -> Vec<PathBuf> {
@@ -239,14 +251,20 @@ fn a_restored_log_keeps_the_records_that_the_lost_history_has_deleted() {
 fn a_log_that_is_tiered_for_the_first_time_keeps_its_start() {
     // The other history ends at or after the start of this one, or has deleted records that this one has.
     let cases = [(0..31, 30), (0..40, 30), (15..40, 0), (15..40, 6)];
-    for ((other, own_start), is_new_replica) in
-        cases.into_iter().flat_map(|it| [(it.clone(), false), (it, true)])
+    let variants = [(false, false), (true, false), (false, true), (true, true)];
+    for ((other, own_start), (is_new_replica, is_leader_down)) in
+        cases.into_iter().flat_map(|case| variants.map(|it| (case.clone(), it)))
     {
+        // No remote batch can be compared, so a later leader needs an epoch that shows the restore.
+        let needs_epoch = other.end == 31;
+        if needs_epoch && is_new_replica && is_leader_down {
+            continue;
+        }
         run(async {
             let mut site = Site::start(2, &CONFIGS[1..]).await;
             write(&site.leader, 0..20).await;
             let backup = site.restart().await;
-            site.set("remote.storage.enable", "true").await;
+            site.enable_tiering(is_leader_down && needs_epoch).await;
             site.write_other(20..other.end).await;
             delete_records(&site.leader, "t", other.start, 5_000).await;
             let others = site.uploaded().await;
@@ -256,11 +274,32 @@ fn a_log_that_is_tiered_for_the_first_time_keeps_its_start() {
             if is_new_replica {
                 site.replace_log().await;
             }
-            site.set("remote.storage.enable", "true").await;
+            site.enable_tiering(is_leader_down).await;
             site.check(own_start..50, &others).await;
             site.cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn a_rebuilt_manifest_puts_no_other_history_before_a_log_that_is_tiered_for_the_first_time() {
+    run(async {
+        let mut site = Site::start(2, &CONFIGS[1..]).await;
+        write(&site.leader, 0..20).await;
+        let backup = site.restart().await;
+        site.enable_tiering(true).await;
+        site.write_other(20..40).await;
+        let others = site.uploaded().await;
+        site.restore(&backup).await;
+        write(&site.leader, 20..50).await;
+        delete_records(&site.leader, "t", 30, 5_000).await;
+        site.enable_tiering(false).await;
+        check_stalled(&site.cluster, 2, "out of the folder, and create the object").await;
+        remove_all(&site.cluster, ".manifest");
+        touch(&site.cluster, "recover");
+        site.check(30..50, &others).await;
+        site.cluster.stop_all().await;
+    });
 }
 
 #[test]
@@ -295,6 +334,11 @@ fn a_newer_backup_is_served_after_an_older_one_wrote_little_or_nothing() {
             let both = site.uploaded().await;
             site.restore(&newer).await;
             site.check(0..60, &both).await;
+            if end == 20 {
+                // Only copies of the local log remain listed.
+                let entries = trash::entries(&site.leader).await;
+                assert!(entries.iter().all(|it| it.start_offset >= 50), "{entries:?}");
+            }
             site.cluster.stop_all().await;
         });
     }

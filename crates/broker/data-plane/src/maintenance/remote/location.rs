@@ -404,8 +404,7 @@ async fn check_history(
     let has_missing_records = |partition: &Partition| {
         let start = local_start(partition);
         let state = partition.peek();
-        state.settings.topic.remote.is_enabled
-            && start > state.remote.start().max(state.remote.start_when_enabled())
+        state.settings.topic.remote.is_enabled && start > state.remote.start().max(state.untiered_start())
     };
     let hosted = plane.partitions();
     let samples: Vec<_> = hosted.iter().filter(|it| has_missing_records(it)).take(SAMPLES_MAX).collect();

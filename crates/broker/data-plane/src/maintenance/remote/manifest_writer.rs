@@ -466,7 +466,7 @@ impl ManifestWriter<'_> {
 
     fn log_start(&self) -> Result<LogStart, TieringError> {
         let mut state = self.partition.peek();
-        let (deleted_below, when_enabled) = (state.remote.start(), state.remote.start_when_enabled());
+        let (deleted_below, when_enabled) = (state.remote.start(), state.untiered_start());
         let was_disabled = state.remote.saw_deletion();
         let (log, _) = state.as_leader_in(Some(self.epoch))?;
         let local = log.start_offset();
@@ -495,7 +495,13 @@ impl ManifestWriter<'_> {
         self.advance_start(&mut old, start.deleted_below);
         let inspections = stream::iter(listing.segments().clone()).map(|id| self.objects.inspect(id));
         let inspected: Vec<RecoveredSegment> = inspections.buffered(INSPECTIONS_MAX).try_collect().await?;
-        let (candidates, others) = self.sort_out(inspected, start.local).await?;
+        let is_foreign = self.have_other_first_batch(&inspected).await?;
+        let (mut candidates, mut others) = self.sort_out(inspected, start.local).await?;
+        if is_foreign {
+            others.extend(candidates.drain(..).map(|it| it.segment));
+            old.diverge_at(old.start());
+            self.advance_start(&mut old, start.local);
+        }
         let local_epoch = self.partition.peek().as_leader_in(Some(self.epoch))?.0.epoch_at(start.local);
         let rebuilt = old.rebuild(
             candidates,

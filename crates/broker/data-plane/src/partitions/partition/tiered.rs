@@ -28,6 +28,12 @@ impl PartitionState {
         topic.is_enabled || topic.deletes_on_disable || self.remote.is_disabled()
     }
 
+    /// Returns a log start offset that this replica had while the topic was not tiered, or 0.
+    pub fn untiered_start(&self) -> Offset {
+        let stored = self.log.as_ref().filter(|it| it.has_untiered_start()).map(Log::start_offset);
+        self.remote.start_when_enabled().max(stored.unwrap_or_default())
+    }
+
     /// Whether tiering was disabled and this leader has not yet confirmed that the manifest is empty.
     pub fn awaits_clearing(&self) -> bool {
         let is_cleared = self.replica.leader_epoch().is_some_and(|epoch| self.remote.is_cleared(epoch));

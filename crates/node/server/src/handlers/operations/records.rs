@@ -128,6 +128,7 @@ fn fault(image: &Image, fault: data_plane::ReplicaFault) -> ReplicaFault {
             FaultKind::Superseded => fault_kind::SUPERSEDED,
             FaultKind::DeletionHeld => fault_kind::DELETION_HELD,
             FaultKind::RemovalWaiting => fault_kind::REMOVAL_WAITING,
+            FaultKind::RetentionPostponed => fault_kind::RETENTION_POSTPONED,
             FaultKind::CompactionPostponed => fault_kind::COMPACTION_POSTPONED,
             FaultKind::MoveWaiting => fault_kind::MOVE_WAITING,
             FaultKind::UnagreedRemoval => fault_kind::UNAGREED_REMOVAL,

@@ -36,28 +36,58 @@ impl ManifestWriter<'_> {
         };
         let has_earlier =
             manifest.segments().first().is_some_and(|it| it.base().max(manifest.start()) < start);
-        if was_enabled && has_earlier && deleted_below < start && !self.continues(manifest, start).await? {
-            self.diverge(manifest, manifest.start());
+        let is_in_doubt = was_enabled || self.is_restored_since(written_in);
+        if has_earlier
+            && deleted_below < start
+            && (was_enabled || self.read_log(Log::has_untiered_start).await?)
+        {
+            let continues = self.continues(manifest, start).await?;
+            if !continues.unwrap_or(!is_in_doubt) {
+                self.diverge(manifest, manifest.start());
+            }
         }
-        if was_enabled || self.is_restored_since(written_in) {
+        if is_in_doubt {
             manifest.limit_start(start.max(deleted_below));
         }
         Ok(())
     }
 
-    /// Whether a log that has just become tiered continues the remote records before its `start`, as after a quorum recovery
-    /// has lost the config. Only a tiered log records the batch before its start. A new replica has only its first batch to compare.
-    async fn continues(&self, manifest: &Manifest, start: Offset) -> Result<bool, TieringError> {
+    /// Whether a log that has become tiered continues the remote records before its `start`, as after a quorum recovery has
+    /// lost the config. Only a tiered log records the batch before its start. A new replica has only its first batch to compare,
+    /// and without that the result is `None`.
+    async fn continues(&self, manifest: &Manifest, start: Offset) -> Result<Option<bool>, TieringError> {
         let (last_deleted, cause) =
             self.read_log(|log| (log.last_deleted_batch(), log.start_reason())).await?;
         if last_deleted.is_some() {
-            return Ok(true);
+            return Ok(Some(true));
         }
-        let is_comparable = cause != Some(TrashCause::RecordsDeleted) && start < self.local_range()?.end;
-        match manifest.find(start).filter(|it| is_comparable && it.base() <= start) {
-            Some(segment) => Ok(self.first_difference(segment, start..start.next()).await?.is_none()),
-            None => Ok(false),
+        let segment = manifest.find(start).filter(|it| it.base() <= start);
+        let end = self.local_range()?.end;
+        let Some(segment) = segment.filter(|_| start < end) else { return Ok(None) };
+        let is_equal = self.first_difference(segment, start..start.next()).await?.is_none();
+        // The same history may still have the records that this log has deleted.
+        Ok(Some(is_equal).filter(|_| !is_equal || cause != Some(TrashCause::RecordsDeleted)))
+    }
+
+    /// Whether the log got its start while the topic was not tiered, and `segments` have only other records at that offset.
+    pub(super) async fn have_other_first_batch(
+        &self,
+        segments: &[RecoveredSegment],
+    ) -> Result<bool, TieringError> {
+        let Range { start, end } = self.local_range()?;
+        if start == end || !self.read_log(Log::has_untiered_start).await? {
+            return Ok(false);
         }
+        let mut differs = false;
+        for RecoveredSegment { segment, .. } in segments {
+            if (segment.base()..segment.end).contains(&start) {
+                differs = self.first_difference(segment, start..start.next()).await?.is_some();
+                if !differs {
+                    break;
+                }
+            }
+        }
+        Ok(differs)
     }
 
     /// Whether the leader epochs show a restore or a quorum recovery since a manifest of `written_in`.
@@ -131,12 +161,15 @@ impl ManifestWriter<'_> {
         };
         // After lost disks or an unclean election, this leader reuses offsets that an earlier one deleted.
         manifest.limit_start(epoch_start.max(deleted_below));
-        // After a restore, earlier leaders of this log may have done so too.
-        if manifest.start() > deleted_below && !self.shares_first_chunk(manifest).await? {
-            manifest.limit_start(deleted_below);
-        }
-        if let Some(at) = self.divergence(manifest).await? {
+        // After a restore, earlier leaders of this log may have done so too. Another history may have deleted them alone.
+        let divergence = self.divergence(manifest).await?;
+        let is_foreign = manifest.start() > deleted_below
+            && (divergence.is_some() || !self.shares_first_chunk(manifest).await?);
+        if let Some(at) = divergence {
             self.diverge(manifest, at);
+        }
+        if is_foreign {
+            manifest.limit_start(deleted_below);
         }
         Ok(())
     }
