@@ -64,7 +64,7 @@ pub enum RestoreError {
     Exists(String),
     /// No broker has a copy of some partitions.
     #[error(
-        "No broker has a copy of these partitions of '{0}': {1}. If a log directory is offline, bring it back first. If you allow it (--allow-missing), they start without their local records."
+        "No broker has a copy of these partitions of '{0}': {1}. If a log directory is offline, bring it back first. `kastle trash list` shows any records that were removed before the deletion. If you allow it (--allow-missing), they start without their local records."
     )]
     Missing(String, String),
     /// Retention would remove the records again.

@@ -130,6 +130,23 @@ fn records_in_doubt_give_way_first_once_a_command_would_have_deleted_them() {
 }
 
 #[test]
+fn a_deletion_up_to_the_first_remaining_record_does_not_lower_the_rank_of_earlier_ones() {
+    run(async {
+        let (mut cluster, client) = start(1, 1_000).await;
+        cluster.set_clock_error(1, EIGHT_DAYS_MS);
+        sleep(Duration::from_secs(10)).await;
+        write(&client, "orders", 30..32).await;
+        delete_records(&client, "orders", 30, 5_000).await;
+        sleep(Duration::from_secs(40)).await;
+        set_free_space(&cluster, 1, THRESHOLD - 100_000).await;
+        let entries = trash::entries(&client).await;
+        assert_eq!(first_offset(&entries, "orders"), Some(0));
+        assert!(first_offset(&entries, "busy") > Some(0), "{entries:?}");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn a_backlog_that_a_wrong_clock_removed_outlasts_the_records_that_its_consumer_deletes() {
     run(async {
         let (mut cluster, client) = start(1, 1_000).await;

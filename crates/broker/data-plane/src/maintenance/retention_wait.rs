@@ -43,22 +43,21 @@ impl RetentionWaits {
         }
         let is_from_file =
             retention.change.as_ref().is_some_and(|(_, it)| it.cause == TrashCause::NodeConfigChanged);
-        retention.awaits_change = is_from_file && has_other_limit(plane, partition, state);
+        retention.awaits_change = is_from_file && has_other_limit(partition, state);
         // A client may begin to delete records later, so all logs wait on a disk that cannot hold them twice.
         let is_disk_small =
             || space.spare_bytes(dir) < plane.dirs.on_file_system_of(dir).map(|it| self.sizes[it]).sum();
         // A majority is most likely right, and its expired records must not displace the trash.
-        if !clock.has_majority() && (is_disk_small() || has_other_limit(plane, partition, state)) {
+        if !clock.has_majority() && (is_disk_small() || has_other_limit(partition, state)) {
             retention.clock_wait = Some(clock.lead_for(retention.longest_age()));
         }
     }
 }
 
 /// Whether compaction or DeleteRecords limits the size of a log.
-fn has_other_limit(plane: &PlaneState, partition: &Partition, state: &PartitionState) -> bool {
+fn has_other_limit(partition: &Partition, state: &PartitionState) -> bool {
     let start_reason = state.log.as_ref().and_then(|log| log.start_reason());
     state.settings.topic.cleanup.compact
         || removal::is_purged_routinely(partition.name.topic.as_str())
         || matches!(start_reason, Some(TrashCause::RecordsDeleted | TrashCause::FollowedLeader))
-        || plane.trash.dirs[state.dir].has_late_deletion(&partition.name, partition.key.0)
 }

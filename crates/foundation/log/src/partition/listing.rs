@@ -48,7 +48,7 @@ impl Log {
         self.store_manifest()
     }
 
-    /// Returns the cause of the log start offset, unless it is routine or unknown.
+    /// Returns the cause of the log start offset, unless it is routine or unknown. A later DeleteRecords counts as its cause.
     pub fn start_reason(&self) -> Option<TrashCause> {
         self.manifest
             .contents

@@ -1,6 +1,6 @@
 //! Removes records from the start of a log, for retention and DeleteRecords.
 
-use model::{Offset, Timestamp};
+use model::{Offset, Timestamp, TrashCause};
 use removal::{RetentionLimits, is_older};
 
 use crate::error::LogError;
@@ -16,7 +16,7 @@ impl Log {
         if start <= self.start_offset {
             self.confirm_start_offset(start);
             if disposal.reason().is_some_and(removal::Reason::is_deletion) {
-                self.trash.note_deletion(self.topic_id, start);
+                self.note_late_deletion(start);
             }
             return Ok(());
         }
@@ -53,6 +53,18 @@ impl Log {
             ignore_temporary(self.forget_deleted_transactions())?;
         }
         Ok(())
+    }
+
+    /// Notes a command that deletes the records below `end`, which have already left the log.
+    fn note_late_deletion(&mut self, end: Offset) {
+        if self.start_offset > Offset::ZERO && self.start_reason() != Some(TrashCause::RecordsDeleted) {
+            self.manifest.contents.start = Some((self.start_offset, TrashCause::RecordsDeleted));
+            self.manifest.is_dirty = true;
+        }
+        // A lookup by time returns the log start offset, however recent the removed records were.
+        if end < self.start_offset {
+            self.trash.note_deletion(self.topic_id, end);
+        }
     }
 
     /// Whether the log starts at 0 and its first batch at `end`, as after compaction or in a copy of a trash entry.

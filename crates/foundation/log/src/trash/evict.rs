@@ -15,7 +15,7 @@ use removal::{Permit, Proposal, TrashedRecords};
 
 use super::remove::{self, Clearance};
 use super::segments::segment_file_suffixes;
-use super::{Entry, Trash, of_partition, parts};
+use super::{Entry, Trash, parts};
 use crate::segment::{DELETED_SUFFIX, LOG_SUFFIX, TRANSACTION_INDEX_SUFFIX, parse_name};
 
 /// The time in which a log deletes the segments of a new entry. A file that stays for longer must not stop the eviction.
@@ -86,11 +86,6 @@ impl Trash {
                 tracing::warn!(path = %entry.path.display(), %error, "cannot update a trash entry");
             }
         }
-    }
-
-    /// Whether a command would have deleted records of the partition that a clock or a config had removed before.
-    pub fn has_late_deletion(&self, partition: &TopicPartition, topic_id: TopicId) -> bool {
-        of_partition(&self.lock(), partition, Some(topic_id)).any(|it| it.deleted_end > Offset::ZERO)
     }
 
     /// Returns the base offset of the first segment of `entry` that its log is about to delete. Until then, the entry may not
