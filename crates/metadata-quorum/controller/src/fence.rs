@@ -121,7 +121,10 @@ pub(crate) fn suspend_commits(
         |node, dir| node == leader && view.can_lead(node, dir),
         |node| view.default_dir(node),
     );
-    let Some(built) = built.filter(|it| it.leader == record.leader) else { return false };
+    // Without its unverified members, the ISR would complete a reassignment that must wait for them.
+    let Some(built) = built.filter(|it| it.leader == record.leader && it.replicas.is_none()) else {
+        return false;
+    };
     *record = PartitionChangeRecord { cause: record.cause, cause_broker: record.cause_broker, ..built };
     true
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use metadata::PartitionRegistration;
 use model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, TopicPartition, Uuid};
 use private_rpc::diagnosis::{RestorePlan, RestoredPartition};
+use record_schemas::metadata::{BrokerRegistrationChangeRecord, SettingValue};
 use wire::broker_health::HealthReport;
 use wire::inventory::{Coverage, Inventory, ReportedLogEnd};
 use wire::messages::broker_registration_request::Feature;
@@ -211,6 +212,27 @@ fn expired_session_suspends_commits_only_if_no_other_member_is_alive() {
         cluster.apply(decision);
         assert_eq!((partition(&cluster).isr.len(), partition(&cluster).elr.len()), (isr, elr));
     }
+}
+
+#[test]
+fn suspending_commits_completes_no_reassignment() {
+    let mut cluster = cluster(
+        "feature eligible.leader.replicas.version=1\n config broker - min.insync.replicas=2
+         broker 1\n broker 2\n broker 3\n broker 4
+         t-0 replicas=1,2,3,4 leader=2 adding=2 removing=4 verified=1,2",
+    );
+    // A broker that has registered its settings verifies its replicas.
+    let upgrade = BrokerRegistrationChangeRecord {
+        broker_id: 3,
+        broker_epoch: broker_epoch(&cluster, 3).get(),
+        settings: vec![SettingValue { name: "log.retention.bytes".to_owned(), value: "-1".to_owned() }],
+        ..Default::default()
+    };
+    cluster.replay(&[upgrade.into()]);
+    cluster.now = cluster.now.after(cluster.settings.session_timeout);
+    let decision = fence_one_expired(&cluster.view());
+    cluster.apply(decision);
+    assert_eq!((partition(&cluster).replicas.len(), partition(&cluster).isr.len()), (4, 3));
 }
 
 #[test]
