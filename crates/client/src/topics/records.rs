@@ -81,11 +81,23 @@ pub async fn plan(
         if offset > end {
             return Ok(Plan::PastEnd { partition: name.clone(), offset, end });
         }
-        let offset = by_time.as_ref().map_or(Ok(offset), of)?;
-        let offset = if offset < 0 { end } else { offset.min(end) };
+        let offset = match &by_time {
+            Some(found) => offset_by_time(of(found)?, start, end),
+            None if offset < 0 => end,
+            None => offset,
+        };
         deletions.insert(name.clone(), Deletion { start, offset, end, error: None });
     }
     Ok(Plan::Ready(deletions))
+}
+
+/// Returns the offset of a deletion by time, for which a lookup has `found` the first later record, or -1.
+fn offset_by_time(found: i64, start: Option<i64>, end: i64) -> i64 {
+    if start == Some(end) {
+        // A request for the end of an empty log would lower the eviction rank of its recent records in the trash.
+        return 0;
+    }
+    if found < 0 { end } else { found.min(end) }
 }
 
 /// Sends the deletions to the leaders, and retries during leader changes. Repeating a deletion is harmless.
@@ -162,5 +174,16 @@ fn cause(code: i16) -> Option<&'static str> {
         ErrorCode::OffsetOutOfRange => Some("the offset is past the end of the partition"),
         ErrorCode::RequestTimedOut => Some("a replica has not confirmed the deletion yet"),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::offset_by_time;
+
+    #[test]
+    fn a_deletion_by_time_reaches_the_end_only_of_a_log_with_records() {
+        let cases = [(7, Some(5)), (11, Some(5)), (-1, Some(5)), (-1, None), (-1, Some(9))];
+        assert_eq!(cases.map(|(found, start)| offset_by_time(found, start, 9)), [7, 9, 9, 9, 0]);
     }
 }

@@ -99,15 +99,16 @@ fn a_log_that_delete_records_limits_keeps_them_on_a_large_disk_too() {
 
 #[test]
 fn records_in_doubt_give_way_first_once_a_command_would_have_deleted_them() {
-    for deleted_end in [None, Some(31), Some(25)] {
+    // The end of the log, and the offset of a DeleteRecords request instead of a topic deletion.
+    for deletion in [None, Some((32, 31)), Some((32, 25)), Some((30, 30))] {
         run(async {
             let (mut cluster, client) = start(1, 1_000).await;
             cluster.set_clock_error(1, EIGHT_DAYS_MS);
             sleep(Duration::from_secs(10)).await;
             // It is the smaller log.
-            if let Some(end) = deleted_end {
-                write(&client, "orders", 30..32).await;
-                delete_records(&client, "orders", end, 5_000).await;
+            if let Some((end, offset)) = deletion {
+                write(&client, "orders", 30..end).await;
+                delete_records(&client, "orders", offset, 5_000).await;
             } else {
                 delete(&client, "orders").await;
             }

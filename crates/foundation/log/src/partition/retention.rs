@@ -61,8 +61,8 @@ impl Log {
             self.manifest.contents.start = Some((self.start_offset, TrashCause::RecordsDeleted));
             self.manifest.is_dirty = true;
         }
-        // A lookup by time returns the log start offset, however recent the removed records were.
-        if end < self.start_offset {
+        // A lookup by time returns the first remaining record, however recent the removed ones were.
+        if end < self.start_offset || end == self.end_offset {
             self.trash.note_deletion(self.topic_id, end);
         }
     }
