@@ -509,7 +509,11 @@ impl SettingsResolver {
         let (layers, of_defaults) = (self.layers(image), image.settings().earlier(SettingsImage::DEFAULTS));
         let [defaults, own] = [of_defaults, change].map(|it| it.map(|it| SettingValue::by_key(&it.values)));
         let values = uniform::routine_values(overrides, &layers, defaults.as_ref(), own.as_ref());
-        let cause = match change.or(of_defaults).is_none_or(|it| it.is_from_files) {
+        // A command that has changed another config must not hide what the files remove.
+        let inherits_from_files = of_defaults.is_some_and(|it| it.is_from_files)
+            && uniform::routine_values(overrides, &layers, defaults.as_ref(), None)
+                != uniform::topic_values(overrides, &layers);
+        let cause = match inherits_from_files || change.or(of_defaults).is_none_or(|it| it.is_from_files) {
             true => TrashCause::NodeConfigChanged,
             false => TrashCause::RetentionChanged,
         };

@@ -240,23 +240,33 @@ fn a_mistaken_file_leaves_records_in_the_logs_that_compaction_or_delete_records_
         // The consumer's request comes after the new retention.
         delete_records(&client, "busy", 45, 5_000).await;
         write(&client, "busy", 45..50).await;
+        configure(&client, 2, "table", "retention.bytes", "1000000000").await;
         sleep(Duration::from_secs(30)).await;
-        let starts = async || {
+        let starts = async |client: &Client| {
             let mut starts = Vec::new();
             for name in ["orders", "busy", "table"] {
-                starts.push(offset_at(&client, name, EARLIEST).await);
+                starts.push(offset_at(client, name, EARLIEST).await);
             }
             starts
         };
-        assert_eq!(starts().await, [30, 45, 0]);
+        assert_eq!(starts(&client).await, [30, 45, 0]);
         let facts = client.invoke(DescribeNode {}).await.expect("the facts");
         let faults = facts.records.expect("it is a broker").faults;
         assert_eq!(faults.iter().filter(|it| it.kind == fault_kind::RETENTION_POSTPONED).count(), 2);
 
-        // The wait ends with the period of the trash.
-        configure(&client, 4, "", "log.trash.retention.ms", "120000").await;
-        sleep(Duration::from_secs(150)).await;
-        assert_eq!(starts().await, [30, 50, 1]);
+        // The wait ends with the period of the trash, which a restart does not prolong.
+        configure(&client, 4, "", "log.trash.retention.ms", "200000").await;
+        sleep(Duration::from_secs(60)).await;
+        cluster.stop(1).await;
+        cluster.boot(1).await;
+        sleep(Duration::from_secs(170)).await;
+        let client = cluster.client(1).await;
+        assert_eq!(starts(&client).await, [30, 50, 1]);
+        let entries = trash::entries(&client).await;
+        assert!(
+            entries.iter().any(|it| it.topic == "table" && it.cause == "node-config-changed"),
+            "{entries:?}"
+        );
         cluster.stop_all().await;
     });
 }

@@ -41,9 +41,14 @@ impl RetentionWaits {
         if space.is_short(dir) {
             return;
         }
-        let is_from_file =
-            retention.change.as_ref().is_some_and(|(_, it)| it.cause == TrashCause::NodeConfigChanged);
-        retention.awaits_change = is_from_file && has_other_limit(partition, state);
+        // Unlike the broker's own record of a change, that in the metadata does not start again with each restart.
+        let cause = match &state.settings.earlier {
+            Some((_, cause)) => Some(*cause),
+            None if state.settings.has_unagreed_rule => retention.change.as_ref().map(|(_, it)| it.cause),
+            None => None,
+        };
+        retention.awaits_change =
+            cause == Some(TrashCause::NodeConfigChanged) && has_other_limit(partition, state);
         // A client may begin to delete records later, so all logs wait on a disk that cannot hold them twice.
         let is_disk_small =
             || space.spare_bytes(dir) < plane.dirs.on_file_system_of(dir).map(|it| self.sizes[it]).sum();

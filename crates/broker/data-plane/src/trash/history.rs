@@ -303,6 +303,9 @@ impl SettingsHistory {
             Some((recorded, cause)) => (history.earlier.laxest(Rules(recorded.deletion_limits())), *cause),
             None => (history.earlier, history.change.0),
         };
+        // The record of the files' change may have expired before its first removal.
+        let is_unreported = !is_stricter && state.unreported.contains(&topic);
+        let cause = if is_unreported { TrashCause::NodeConfigChanged } else { cause };
         // Without a record in the metadata, a command may have changed the topic while this broker was down.
         let is_lag_by_file = earlier.0[LAG] > current.0[LAG] && !settings.is_lag_dynamic;
         let is_by_file = cause == TrashCause::NodeConfigChanged
