@@ -279,8 +279,11 @@ fn by_follower(records: Records, rules: &FollowerRules<'_>, evidence: &Evidence)
     let is_uploaded = exceeds_local && *remote_copy == RemoteCopy::Complete;
     let reason = match by_retention(&records.on_leader(&retention.limits), retention, evidence) {
         Decision::Erase(_) => return ERASE,
-        // The command has removed them by any clock.
-        Decision::Trash(reason) if *is_requested && reason.cause == TrashCause::ClockInDoubt => {
+        // The command has removed them by any clock and any file.
+        Decision::Trash(reason)
+            if *is_requested
+                && matches!(reason.cause, TrashCause::ClockInDoubt | TrashCause::NodeConfigChanged) =>
+        {
             Reason::new(TrashCause::FollowedLeader, "").kept_by(retention.settled())
         }
         Decision::Trash(reason) => reason,

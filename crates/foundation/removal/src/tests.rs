@@ -323,6 +323,15 @@ fn a_follower_blames_a_retention_change_only_for_the_records_that_it_removes() {
 }
 
 #[test]
+fn a_follower_blames_no_config_file_for_the_records_that_a_command_has_deleted() {
+    let change = Some((retention(None, None).limits, Reason::new(TrashCause::NodeConfigChanged, "")));
+    let retention = Retention { change, ..retention(Some(HOUR), None) };
+    let rules = &FollowerRules { retention, is_requested: true, ..FollowerRules::default() };
+    let decision = decide(Proposal::FollowedStart { records: aged(2 * HOUR), rules }, &SOUND);
+    assert_eq!(decision.without_waiting().reason().map(|it| it.cause), Some(TrashCause::FollowedLeader));
+}
+
+#[test]
 fn only_an_uncommitted_tail_after_the_last_restarted_leader_is_erased() {
     let (start, epoch) = (Offset::new(5), LeaderEpoch::new(3));
     let tail = Truncation {

@@ -283,23 +283,26 @@ fn a_log_that_is_tiered_for_the_first_time_keeps_its_start() {
 
 #[test]
 fn a_rebuilt_manifest_puts_no_other_history_before_a_log_that_is_tiered_for_the_first_time() {
-    run(async {
-        let mut site = Site::start(2, &CONFIGS[1..]).await;
-        write(&site.leader, 0..20).await;
-        let backup = site.restart().await;
-        site.enable_tiering(true).await;
-        site.write_other(20..40).await;
-        let others = site.uploaded().await;
-        site.restore(&backup).await;
-        write(&site.leader, 20..50).await;
-        delete_records(&site.leader, "t", 30, 5_000).await;
-        site.enable_tiering(false).await;
-        check_stalled(&site.cluster, 2, "out of the folder, and create the object").await;
-        remove_all(&site.cluster, ".manifest");
-        touch(&site.cluster, "recover");
-        site.check(30..50, &others).await;
-        site.cluster.stop_all().await;
-    });
+    // The other history has the offset of the first local record, or ends before it.
+    for other_end in [40, 31, 25] {
+        run(async {
+            let mut site = Site::start(2, &CONFIGS[1..]).await;
+            write(&site.leader, 0..20).await;
+            let backup = site.restart().await;
+            site.enable_tiering(true).await;
+            site.write_other(20..other_end).await;
+            let others = site.uploaded().await;
+            site.restore(&backup).await;
+            write(&site.leader, 20..50).await;
+            delete_records(&site.leader, "t", 30, 5_000).await;
+            site.enable_tiering(false).await;
+            check_stalled(&site.cluster, 2, "out of the folder, and create the object").await;
+            remove_all(&site.cluster, ".manifest");
+            touch(&site.cluster, "recover");
+            site.check(30..50, &others).await;
+            site.cluster.stop_all().await;
+        });
+    }
 }
 
 #[test]

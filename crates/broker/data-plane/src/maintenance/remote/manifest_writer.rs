@@ -495,7 +495,9 @@ impl ManifestWriter<'_> {
         self.advance_start(&mut old, start.deleted_below);
         let inspections = stream::iter(listing.segments().clone()).map(|id| self.objects.inspect(id));
         let inspected: Vec<RecoveredSegment> = inspections.buffered(INSPECTIONS_MAX).try_collect().await?;
-        let is_foreign = self.have_other_first_batch(&inspected).await?;
+        let segments: Vec<RemoteSegment> = inspected.iter().map(|it| it.segment).collect();
+        let written_in = segments.iter().map(|it| it.id.epoch).max().unwrap_or(self.epoch);
+        let is_foreign = self.precede_another_log(&segments, written_in).await?;
         let (mut candidates, mut others) = self.sort_out(inspected, start.local).await?;
         if is_foreign {
             others.extend(candidates.drain(..).map(|it| it.segment));

@@ -29,71 +29,59 @@ impl ManifestWriter<'_> {
         manifest: &mut Manifest,
         written_in: LeaderEpoch,
     ) -> Result<(), TieringError> {
-        let start = self.local_range()?.start;
-        let (deleted_below, was_enabled) = {
-            let remote = &self.partition.peek().remote;
-            (remote.start(), remote.was_enabled_after(written_in))
-        };
-        let has_earlier =
-            manifest.segments().first().is_some_and(|it| it.base().max(manifest.start()) < start);
-        let is_in_doubt = was_enabled || self.is_restored_since(written_in);
-        if has_earlier
-            && deleted_below < start
-            && (was_enabled || self.read_log(Log::has_untiered_start).await?)
-        {
-            let continues = self.continues(manifest, start).await?;
-            if !continues.unwrap_or(!is_in_doubt) {
-                self.diverge(manifest, manifest.start());
-            }
+        let (start, deleted_below) = (self.local_range()?.start, self.partition.peek().remote.start());
+        if manifest.start() < start && self.precede_another_log(manifest.segments(), written_in).await? {
+            self.diverge(manifest, manifest.start());
         }
-        if is_in_doubt {
+        if self.may_be_other_history(written_in) {
             manifest.limit_start(start.max(deleted_below));
         }
         Ok(())
     }
 
-    /// Whether a log that has become tiered continues the remote records before its `start`, as after a quorum recovery has
-    /// lost the config. Only a tiered log records the batch before its start. A new replica has only its first batch to compare,
-    /// and without that the result is `None`.
-    async fn continues(&self, manifest: &Manifest, start: Offset) -> Result<Option<bool>, TieringError> {
-        let (last_deleted, cause) =
-            self.read_log(|log| (log.last_deleted_batch(), log.start_reason())).await?;
-        if last_deleted.is_some() {
-            return Ok(Some(true));
-        }
-        let segment = manifest.find(start).filter(|it| it.base() <= start);
-        let end = self.local_range()?.end;
-        let Some(segment) = segment.filter(|_| start < end) else { return Ok(None) };
-        let is_equal = self.first_difference(segment, start..start.next()).await?.is_none();
-        // The same history may still have the records that this log has deleted.
-        Ok(Some(is_equal).filter(|_| !is_equal || cause != Some(TrashCause::RecordsDeleted)))
-    }
-
-    /// Whether the log got its start while the topic was not tiered, and `segments` have only other records at that offset.
-    pub(super) async fn have_other_first_batch(
+    /// Whether `segments`, as of the epoch `written_in`, have records before a log that did not start as a tiered one, and
+    /// that does not continue them. It may do so after a quorum recovery has lost the config.
+    pub(super) async fn precede_another_log(
         &self,
-        segments: &[RecoveredSegment],
+        segments: &[RemoteSegment],
+        written_in: LeaderEpoch,
     ) -> Result<bool, TieringError> {
         let Range { start, end } = self.local_range()?;
-        if start == end || !self.read_log(Log::has_untiered_start).await? {
+        let (deleted_below, was_enabled) = {
+            let state = self.partition.peek();
+            let is_untiered = state.log.as_ref().is_some_and(Log::has_untiered_start);
+            (state.remote.start(), is_untiered || state.remote.was_enabled_after(written_in))
+        };
+        if !was_enabled || start <= deleted_below || segments.iter().all(|it| start <= it.base()) {
             return Ok(false);
         }
-        let mut differs = false;
-        for RecoveredSegment { segment, .. } in segments {
-            if (segment.base()..segment.end).contains(&start) {
-                differs = self.first_difference(segment, start..start.next()).await?.is_some();
-                if !differs {
-                    break;
-                }
-            }
+        let (last_deleted, cause) =
+            self.read_log(|log| (log.last_deleted_batch(), log.start_reason())).await?;
+        // Only a tiered log records the batch before its start. A new replica has only its first batch to compare.
+        if last_deleted.is_some() {
+            return Ok(false);
         }
-        Ok(differs)
+        let (is_in_doubt, mut differs) = (self.may_be_other_history(written_in), false);
+        for segment in segments.iter().filter(|it| start < end && (it.base()..it.end).contains(&start)) {
+            if self.first_difference(segment, start..start.next()).await?.is_none() {
+                // The same history may still have the records that this log has deleted.
+                return Ok(is_in_doubt && cause == Some(TrashCause::RecordsDeleted));
+            }
+            differs = true;
+        }
+        Ok(differs || is_in_doubt)
+    }
+
+    /// Whether tiering was enabled or the cluster was restored after the epoch `written_in`.
+    fn may_be_other_history(&self, written_in: LeaderEpoch) -> bool {
+        let was_enabled = self.partition.peek().remote.was_enabled_after(written_in);
+        was_enabled || self.is_restored_since(written_in)
     }
 
     /// Whether the leader epochs show a restore or a quorum recovery since a manifest of `written_in`.
     fn is_restored_since(&self, written_in: LeaderEpoch) -> bool {
         let reuses_epoch =
-            written_in == self.epoch && self.partition.peek().remote.writes.committed().is_none();
+            written_in >= self.epoch && self.partition.peek().remote.writes.committed().is_none();
         reuses_epoch || is_leader_epoch_gap(written_in, self.epoch)
     }
 
