@@ -272,6 +272,32 @@ fn a_mistaken_file_leaves_records_in_the_logs_that_compaction_or_delete_records_
 }
 
 #[test]
+fn a_low_disk_ends_the_wait_after_a_stricter_file_unless_that_has_ended_the_compaction() {
+    for (policy, start_offset) in [("compact,delete", 1), ("compact", 0)] {
+        run(async {
+            let before = format!("{CONFIG}log.cleanup.policy={policy}\n").leak();
+            let mut cluster = Cluster::start_configured(1, 1, before).await;
+            let client = cluster.client(1).await;
+            create_on(&client, "table", &[1], &SMALL[..1]).await;
+            wait_for_isr(&client, "table", "1 [1]").await;
+            assert_eq!(produce(&client, "table", -1, keyed("k", Some("v"))).await, Ok(0));
+            cluster.stop(1).await;
+            let policy = if policy == "compact" { "delete" } else { policy };
+            cluster.extra = format!("{CONFIG}log.cleanup.policy={policy}\nlog.retention.ms=2000\n").leak();
+            cluster.boot(1).await;
+            sleep(Duration::from_secs(30)).await;
+            let client = cluster.client(1).await;
+            assert_eq!(offset_at(&client, "table", EARLIEST).await, 0);
+            set_free_space(&cluster, 1, if start_offset == 0 { THRESHOLD / 4 } else { THRESHOLD - 100_000 })
+                .await;
+            sleep(Duration::from_secs(30)).await;
+            assert_eq!(offset_at(&client, "table", EARLIEST).await, start_offset);
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
 fn the_entry_of_a_mistaken_compaction_loses_only_its_oldest_segments() {
     run(async {
         let cluster =

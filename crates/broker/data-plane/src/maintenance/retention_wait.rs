@@ -11,9 +11,12 @@ use removal::Retention;
 use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
 
-/// The size of the logs in each directory, at the start of a retention check.
+/// The use of each directory at the start of a retention check.
 pub struct RetentionWaits {
+    /// The size of its logs.
     sizes: Vec<u64>,
+    /// Whether its trash has records that can be evicted.
+    has_trash: Vec<bool>,
 }
 
 impl RetentionWaits {
@@ -26,7 +29,7 @@ impl RetentionWaits {
                 sizes[state.dir] += log.size_bytes();
             }
         }
-        Self { sizes }
+        Self { sizes, has_trash: plane.trash.dirs.iter().map(|it| it.evictable_bytes() > 0).collect() }
     }
 
     /// Sets the waits of a replica's `retention`.
@@ -37,25 +40,48 @@ impl RetentionWaits {
         state: &PartitionState,
         retention: &mut Retention,
     ) {
-        let (space, dir, clock) = (&plane.dirs.space, state.dir, &plane.options.clock);
-        if space.is_short(dir) {
-            return;
+        retention.awaits_change = self.awaits_change(plane, partition, state, retention);
+        if self.awaits_clock(plane, partition, state) {
+            retention.clock_wait = Some(plane.options.clock.lead_for(retention.longest_age()));
         }
+    }
+
+    fn awaits_change(
+        &self,
+        plane: &PlaneState,
+        partition: &Partition,
+        state: &PartitionState,
+        retention: &Retention,
+    ) -> bool {
+        let (settings, dir) = (&state.settings, state.dir);
         // Unlike the broker's own record of a change, that in the metadata does not start again with each restart.
-        let cause = match &state.settings.earlier {
+        let cause = match &settings.earlier {
             Some((_, cause)) => Some(*cause),
-            None if state.settings.has_unagreed_rule => retention.change.as_ref().map(|(_, it)| it.cause),
+            None if settings.has_unagreed_rule => retention.change.as_ref().map(|(_, it)| it.cause),
             None => None,
         };
-        retention.awaits_change =
-            cause == Some(TrashCause::NodeConfigChanged) && has_other_limit(partition, state);
-        // A client may begin to delete records later, so all logs wait on a disk that cannot hold them twice.
-        let is_disk_small =
-            || space.spare_bytes(dir) < plane.dirs.on_file_system_of(dir).map(|it| self.sizes[it]).sum();
-        // A majority is most likely right, and its expired records must not displace the trash.
-        if !clock.has_majority() && (is_disk_small() || has_other_limit(partition, state)) {
-            retention.clock_wait = Some(clock.lead_for(retention.longest_age()));
+        if cause != Some(TrashCause::NodeConfigChanged) {
+            return false;
         }
+        // The same change makes busy logs fill the disk, so the live keys of quiet ones must not give way to them.
+        let has_lost_compaction = !settings.topic.cleanup.compact
+            && settings.earlier.as_ref().is_some_and(|(earlier, _)| !earlier.cleanup.delete);
+        // An operator may have made the change to free space.
+        let needs_space = plane.dirs.space.is_short(dir)
+            || (plane.dirs.space.spare_bytes(dir) == 0
+                && !plane.dirs.on_file_system_of(dir).any(|it| self.has_trash[it]));
+        has_lost_compaction || (has_other_limit(partition, state) && !needs_space)
+    }
+
+    fn awaits_clock(&self, plane: &PlaneState, partition: &Partition, state: &PartitionState) -> bool {
+        let (space, dir) = (&plane.dirs.space, state.dir);
+        // A majority is most likely right, and its expired records must not displace the trash.
+        if space.is_short(dir) || plane.options.clock.has_majority() {
+            return false;
+        }
+        // A client may begin to delete records later, so all logs wait on a disk that cannot hold them twice.
+        has_other_limit(partition, state)
+            || space.spare_bytes(dir) < plane.dirs.on_file_system_of(dir).map(|it| self.sizes[it]).sum()
     }
 }
 

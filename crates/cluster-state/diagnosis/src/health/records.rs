@@ -163,9 +163,9 @@ fn check_postponed(node: &NodeObservation, report: &mut HealthReport) {
             (Check::Records, "retention-postponed"),
             &[id],
             format!("broker {id} still has records that a change of its config file will remove: {names}"),
-            "if the stricter retention was a mistake, correct the file on every broker that has it, and restart them. \
-             Otherwise it applies after log.trash.retention.ms, or once the disk is nearly full. `kastle records delete` \
-             removes records now",
+            "if the new retention or cleanup policy was a mistake, correct the file on every broker that has it, and restart them. \
+             Otherwise it applies after log.trash.retention.ms at the latest. If you need the disk space now, run \
+             `kastle records delete`",
         );
     }
     let names: Vec<String> = node.faults(fault_kind::COMPACTION_POSTPONED).map(name).collect();
