@@ -287,7 +287,19 @@ fn a_low_disk_ends_the_wait_after_a_stricter_file_unless_that_has_ended_the_comp
             cluster.boot(1).await;
             sleep(Duration::from_secs(30)).await;
             let client = cluster.client(1).await;
-            assert_eq!(offset_at(&client, "table", EARLIEST).await, 0);
+            configure(&client, 4, "", "log.retention.bytes", "1000000000").await;
+            create_on(&client, "new", &[1], &[SMALL[0], ("retention.bytes", "1")]).await;
+            wait_for_isr(&client, "new", "1 [1]").await;
+            if start_offset == 0 {
+                write(&client, "new", 0..20).await;
+            }
+            sleep(Duration::from_secs(30)).await;
+            assert_eq!(offset_at(&client, "table", EARLIEST).await, 0, "another default ends no wait");
+            assert_eq!(
+                offset_at(&client, "new", EARLIEST).await > 0,
+                start_offset == 0,
+                "it was never compacted"
+            );
             set_free_space(&cluster, 1, if start_offset == 0 { THRESHOLD / 4 } else { THRESHOLD - 100_000 })
                 .await;
             sleep(Duration::from_secs(30)).await;

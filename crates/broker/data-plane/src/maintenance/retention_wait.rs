@@ -65,7 +65,8 @@ impl RetentionWaits {
         }
         // The same change makes busy logs fill the disk, so the live keys of quiet ones must not give way to them.
         let has_lost_compaction = !settings.topic.cleanup.compact
-            && settings.earlier.as_ref().is_some_and(|(earlier, _)| !earlier.cleanup.delete);
+            && settings.earlier.as_ref().is_some_and(|(earlier, _)| !earlier.cleanup.delete)
+            && plane.trash.history.has_seen_laxer_retention(partition.key.0);
         // An operator may have made the change to free space.
         let needs_space = plane.dirs.space.is_short(dir)
             || (plane.dirs.space.spare_bytes(dir) == 0
