@@ -51,6 +51,11 @@ impl Deletion {
     pub fn length(&self) -> i64 {
         self.new_start() - self.start.unwrap_or(0)
     }
+
+    /// Whether the replicas' lowest start offset shows the deletion. The request for an empty log may name a lower offset.
+    fn is_confirmed_by(&self, low_watermark: i64) -> bool {
+        self.start != Some(self.end) || low_watermark >= self.end
+    }
 }
 
 /// Resolves the requested offsets, of which -1 is the current end, or instead the time. Changes nothing. Calls
@@ -118,7 +123,7 @@ pub async fn apply(cluster: &mut ClusterClient, deletions: &mut Deletions) -> Re
             let error = match result {
                 Err(error) if error.is_unreachable() => continue,
                 Err(error) => Some(error.code().ok_or(error)?),
-                Ok(_) => None,
+                Ok(low) => (!deletions[&name].is_confirmed_by(low)).then_some(ErrorCode::RequestTimedOut),
             };
             deletions.entry(name).and_modify(|it| it.error = error);
         }
@@ -179,7 +184,13 @@ fn cause(code: i16) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use super::offset_by_time;
+    use super::{Deletion, offset_by_time};
+
+    #[test]
+    fn a_repeated_deletion_waits_until_every_replica_is_empty() {
+        let deletion = Deletion { start: Some(9), offset: 0, end: 9, error: None };
+        assert_eq!([5, 9].map(|low| deletion.is_confirmed_by(low)), [false, true]);
+    }
 
     #[test]
     fn a_deletion_by_time_reaches_the_end_only_of_a_log_with_records() {
