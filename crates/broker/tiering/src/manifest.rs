@@ -92,8 +92,7 @@ impl RemoteTrashEntry {
     /// Limits a diverged entry to the selected segments, and returns whether any remain.
     pub(crate) fn retain_segments(&mut self, is_selected: impl FnMut(&RemoteSegment) -> bool) -> bool {
         self.segments.retain(is_selected);
-        let offsets = self.segments.iter().map(|it| it.base()..it.end);
-        if let Some(all) = offsets.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end)) {
+        if let Some(all) = span(&self.segments) {
             self.offsets = all;
         }
         !self.segments.is_empty()
@@ -104,6 +103,12 @@ impl RemoteTrashEntry {
     pub fn is_other_history(&self) -> bool {
         self.is_diverged() && !self.note.is_unlisted()
     }
+}
+
+/// Returns the smallest range that has all offsets of `segments`, in whatever order they are.
+pub(crate) fn span(segments: &[RemoteSegment]) -> Option<Range<Offset>> {
+    let offsets = segments.iter().map(|it| it.base()..it.end);
+    offsets.reduce(|one, other| one.start.min(other.start)..one.end.max(other.end))
 }
 
 impl TrashNote {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use model::{AgreedTime, LeaderEpoch, MetadataStatus, Offset, Timestamp, TrashCause};
 use removal::{Detail, DetailFlag, Evidence, Proposal, decide};
 
-use crate::manifest::{Manifest, RemoteEpochs, RemoteSegment, RemoteTrashEntry, Removal, TrashNote};
+use crate::manifest::{Manifest, RemoteEpochs, RemoteSegment, RemoteTrashEntry, Removal, TrashNote, span};
 use crate::plan::RemoteRetention;
 pub use crate::trash::restore::RemoteRestore;
 
@@ -171,9 +171,7 @@ impl Manifest {
         let entries = self.trash.iter().filter(|entry| entry.is_diverged());
         let noted: BTreeSet<_> = entries.flat_map(|entry| &entry.segments).map(|it| it.id).collect();
         let segments: Vec<_> = self.diverged.iter().filter(|it| !noted.contains(&it.id)).copied().collect();
-        let (start, end) =
-            (segments.iter().map(|it| it.base()).min(), segments.iter().map(|it| it.end).max());
-        let Some((start, end)) = start.zip(end) else { return };
+        let Some(offsets) = span(&segments) else { return };
         // A restore identifies the entry by its time.
         while self.trash.iter().any(|it| it.is_diverged() && it.note.time == time) {
             time = Timestamp::new(time.get() + 1);
@@ -188,7 +186,7 @@ impl Manifest {
         };
         self.trash.push(RemoteTrashEntry {
             note,
-            offsets: start..end,
+            offsets,
             segments,
             epochs: RemoteEpochs::default(),
         });

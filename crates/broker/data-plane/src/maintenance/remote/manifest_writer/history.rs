@@ -47,12 +47,12 @@ impl ManifestWriter<'_> {
         written_in: LeaderEpoch,
     ) -> Result<bool, TieringError> {
         let Range { start, end } = self.local_range()?;
-        let (deleted_below, was_enabled) = {
+        let (deleted_below, may_have_started_untiered) = {
             let state = self.partition.peek();
             let is_untiered = state.log.as_ref().is_some_and(Log::has_untiered_start);
             (state.remote.start(), is_untiered || state.remote.was_enabled_after(written_in))
         };
-        if !was_enabled || start <= deleted_below || segments.iter().all(|it| start <= it.base()) {
+        if !may_have_started_untiered || start <= deleted_below || segments.iter().all(|it| start <= it.base()) {
             return Ok(false);
         }
         let (last_deleted, cause) =
