@@ -12,7 +12,7 @@ use config::retention_basis::RetentionBasis;
 use config::uniform::{self, Difference};
 use config::{CleanerConfig, Compression, Layers, NodeConfig, Overrides, TimestampType, TopicConfig, Value};
 use log::cleaner::CompactionConfig;
-use log::deletion_hold::DeletionKind;
+use log::deletion_hold::{DeletionKind, DeletionRule};
 use log::{LeaderAppendRules, LogConfig, RetentionLimits};
 use metadata::{BrokerRegistration, ConfigResource, Image, SettingsImage};
 use model::{LeaderEpoch, Millis, NodeId, Offset, PartitionIndex, Timestamp, TrashCause, is_planted};
@@ -52,18 +52,16 @@ pub struct TopicSettings {
     pub throttled_followers: ThrottledReplicas,
     /// The deletions that wait for the operator's confirmation.
     pub hold: Option<TopicHold>,
-    /// Whether any dynamic config sets its retention.
-    pub is_retention_dynamic: bool,
+    /// The ways in which it deletes records, and the origin of each.
+    deletion_rules: Vec<DeletionRule>,
     /// Whether a rule that deletes records is from this broker's file or the defaults, because the cluster has no agreed settings.
     pub has_unagreed_rule: bool,
     /// Set unless a dynamic config or a majority of the brokers' files has chosen `CreateTime`. See [`Self::early_expiry`].
     timestamp_doubt: Option<TrashCause>,
-    /// Whether a dynamic config enables its compaction.
-    pub is_compaction_dynamic: bool,
-    /// Whether a dynamic config sets its `min.compaction.lag.ms`.
-    pub is_lag_dynamic: bool,
     /// The laxer retention and compaction that the metadata has recorded, and the cause for what they would keep.
     pub earlier: Option<(TopicConfig, TrashCause)>,
+    /// The part of those that config files have replaced, and no dynamic config since.
+    pub before_files: Option<TopicConfig>,
     /// The stricter changes that are no longer recent.
     pub past: Option<PastChange>,
     /// See [`removal::Retention::overdue`].
@@ -142,12 +140,11 @@ impl TopicSettings {
             throttled_leaders,
             throttled_followers,
             hold: None,
-            is_retention_dynamic: false,
+            deletion_rules: Vec::new(),
             has_unagreed_rule: false,
             timestamp_doubt: None,
-            is_compaction_dynamic: false,
-            is_lag_dynamic: false,
             earlier: None,
+            before_files: None,
             past: None,
             overdue: RetentionLimits::default(),
             mirror: None,
@@ -213,6 +210,26 @@ impl TopicSettings {
     pub fn early_expiry(&self, image: &Image) -> Option<TrashCause> {
         let has_append_time = self.topic.timestamp_type == TimestampType::LogAppendTime;
         self.timestamp_doubt.filter(|_| has_append_time || image.brokers().nth(1).is_some())
+    }
+
+    /// Whether any dynamic config sets its retention.
+    pub fn is_retention_dynamic(&self) -> bool {
+        self.deletion_rules.iter().any(|it| it.kind.is_retention() && it.is_dynamic())
+    }
+
+    /// Whether any dynamic config sets its compaction.
+    pub fn is_compaction_dynamic(&self) -> bool {
+        self.deletion_rules.iter().any(|it| !it.kind.is_retention() && it.is_dynamic())
+    }
+
+    /// Whether records are deleted by `kind`, with a limit from a dynamic config.
+    pub fn is_limit_dynamic(&self, kind: DeletionKind) -> bool {
+        self.deletion_rules.iter().any(|it| it.kind == kind && it.is_limit_dynamic)
+    }
+
+    /// Whether records are deleted by a `cleanup.policy` from a dynamic config.
+    pub fn is_policy_dynamic(&self) -> bool {
+        self.deletion_rules.iter().any(|it| it.is_policy_dynamic)
     }
 
     /// Whether records are deleted only when a mirror's source has deleted them.
@@ -351,8 +368,8 @@ impl SettingsResolver {
         if let Some(gate) = self.gate.as_ref().filter(|gate| gate.is_closed()) {
             let overrides = overrides.cloned().unwrap_or_default();
             let settings = self.resolve(image, &overrides, change, past);
-            let rules = settings.topic.deletion_rules(&overrides, &self.layers(image));
-            return Arc::new(TopicSettings { hold: Some(gate.for_topic(topic, &rules)), ..settings });
+            let hold = Some(gate.for_topic(topic, &settings.deletion_rules));
+            return Arc::new(TopicSettings { hold, ..settings });
         }
         match overrides {
             Some(overrides) => Arc::new(self.resolve(image, overrides, change, past)),
@@ -473,20 +490,27 @@ impl SettingsResolver {
         change: Option<&EarlierSettings>,
         past: Option<&EarlierSettings>,
     ) -> TopicSettings {
-        let topic = TopicConfig::resolve(overrides, &self.layers(image));
+        let layers = self.layers(image);
         let throttled = |key| ThrottledReplicas::parse(overrides, key, self.node);
-        let mut settings = TopicSettings::new(topic, &self.config);
-        let rules = settings.topic.deletion_rules(overrides, &self.layers(image));
-        settings.is_retention_dynamic = rules.iter().any(|it| it.kind.is_retention() && it.is_dynamic());
+        let mut settings = TopicSettings::new(TopicConfig::resolve(overrides, &layers), &self.config);
+        settings.deletion_rules = settings.topic.deletion_rules(overrides, &layers);
         settings.has_unagreed_rule =
-            image.settings().agreed().is_empty() && rules.iter().any(|it| !it.is_dynamic());
-        settings.timestamp_doubt = timestamp_doubt(&settings.topic, overrides, &self.layers(image));
-        settings.is_compaction_dynamic = rules.iter().any(|it| !it.kind.is_retention() && it.is_dynamic());
-        settings.is_lag_dynamic =
-            rules.iter().any(|it| it.kind == DeletionKind::Compaction && it.is_limit_dynamic);
-        let (layers, (routine, cause)) = (self.layers(image), self.routine_values(image, overrides, change));
-        settings.earlier = (routine != uniform::topic_values(overrides, &layers))
-            .then(|| (TopicConfig::resolve(&routine, &layers), cause));
+            image.settings().agreed().is_empty() && settings.deletion_rules.iter().any(|it| !it.is_dynamic());
+        settings.timestamp_doubt = timestamp_doubt(&settings.topic, overrides, &layers);
+        let current = uniform::topic_values(overrides, &layers);
+        let if_laxer =
+            |values: &Overrides| (*values != current).then(|| TopicConfig::resolve(values, &layers));
+        let changes = [image.settings().earlier(SettingsImage::DEFAULTS), change];
+        let [defaults, own] = changes.map(|it| it.map(|it| SettingValue::by_key(&it.values)));
+        let routine = uniform::routine_values(overrides, &layers, defaults.as_ref(), own.as_ref());
+        let [defaults, own] = changes.map(|it| it.map(|it| replaced_by_files(it, overrides, &layers)));
+        settings.before_files =
+            if_laxer(&uniform::routine_values(overrides, &layers, defaults.as_ref(), own.as_ref()));
+        let cause = match settings.before_files {
+            Some(_) => TrashCause::NodeConfigChanged,
+            None => TrashCause::RetentionChanged,
+        };
+        settings.earlier = if_laxer(&routine).map(|it| (it, cause));
         settings.past = past.map(|it| PastChange::new(it, routine, &settings.topic, &layers));
         if change.is_some_and(|it| it.values.iter().any(|it| it.name == Mirror::OWN_RETENTION)) {
             settings.overdue = overdue_limits(&settings.topic);
@@ -499,30 +523,16 @@ impl SettingsResolver {
         settings
     }
 
-    /// Returns the values and the cause of [`TopicSettings::earlier`] for a topic whose own configs had this recent `change`.
-    fn routine_values(
-        &self,
-        image: &Image,
-        overrides: &Overrides,
-        change: Option<&EarlierSettings>,
-    ) -> (Overrides, TrashCause) {
-        let (layers, of_defaults) = (self.layers(image), image.settings().earlier(SettingsImage::DEFAULTS));
-        let [defaults, own] = [of_defaults, change].map(|it| it.map(|it| SettingValue::by_key(&it.values)));
-        let values = uniform::routine_values(overrides, &layers, defaults.as_ref(), own.as_ref());
-        // A command that has changed another config must not hide what the files remove.
-        let inherits_from_files = of_defaults.is_some_and(|it| it.is_from_files)
-            && uniform::routine_values(overrides, &layers, defaults.as_ref(), None)
-                != uniform::topic_values(overrides, &layers);
-        let cause = match inherits_from_files || change.or(of_defaults).is_none_or(|it| it.is_from_files) {
-            true => TrashCause::NodeConfigChanged,
-            false => TrashCause::RetentionChanged,
-        };
-        (values, cause)
-    }
-
     fn layers<'a>(&'a self, image: &'a Image) -> Layers<'a> {
         layers(image, self.node, &self.config.file)
     }
+}
+
+/// Returns the earlier values of the keys that config files may have changed, and that no dynamic config sets for the topic.
+fn replaced_by_files(change: &EarlierSettings, overrides: &Overrides, layers: &Layers<'_>) -> Overrides {
+    let mut values = SettingValue::by_key(&change.values);
+    values.retain(|key, _| change.is_from_files && !uniform::is_dynamic(key, overrides, layers));
+    values
 }
 
 /// Returns the cause for records that expire early by their producers' timestamps, unless those are known to be the right ones.

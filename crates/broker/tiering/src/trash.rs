@@ -184,12 +184,7 @@ impl Manifest {
             purge_stamp,
             epoch,
         };
-        self.trash.push(RemoteTrashEntry {
-            note,
-            offsets,
-            segments,
-            epochs: RemoteEpochs::default(),
-        });
+        self.trash.push(RemoteTrashEntry { note, offsets, segments, epochs: RemoteEpochs::default() });
     }
 
     /// Whether [`Manifest::expire`] would change the manifest.

@@ -102,6 +102,11 @@ pub fn is_previous_default(key: &str) -> bool {
     key.starts_with(PREVIOUS_PREFIX)
 }
 
+/// Returns the topic key of an earlier value, which may be one of the [`previous_defaults`].
+pub(crate) fn topic_key(key: &str) -> &str {
+    key.strip_prefix(PREVIOUS_PREFIX).unwrap_or(key)
+}
+
 /// Returns the [`lifted_limits`] of a topic by the [`previous_defaults`] among the `earlier` ones.
 pub fn lifted_by_defaults(earlier: &Overrides, overrides: &Overrides, layers: &Layers<'_>) -> Overrides {
     let previous = |(key, value): (&String, &String)| {

@@ -228,6 +228,13 @@ pub fn topic_values(overrides: &Overrides, layers: &Layers<'_>) -> Overrides {
     settings().filter_map(|setting| setting.topic_key).filter_map(value).collect()
 }
 
+/// Whether a dynamic config sets the topic key to which an earlier value under `key` belongs.
+pub fn is_dynamic(key: &str, overrides: &Overrides, layers: &Layers<'_>) -> bool {
+    let key = table::find(Scope::Topic, retention_basis::topic_key(key));
+    key.and_then(|key| topic::effective(key, overrides, layers))
+        .is_some_and(|(_, source)| source < Source::StaticBroker)
+}
+
 /// Like [`topic_values`], for the values under which a removal is routine: the laxest of the current ones, the topic's
 /// earlier ones and, for a key that it inherits, the earlier default and the value of most brokers.
 pub fn routine_values(

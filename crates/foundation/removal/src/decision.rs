@@ -181,7 +181,7 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
     if let Some((earlier, reason)) = &retention.change
         && !earlier.remove(records, time.presumed)
     {
-        if retention.awaits_change {
+        if retention.file_wait.is_some_and(|it| !it.remove(records, time.presumed)) {
             return RETAIN;
         }
         // `doctor` does not report the result of a command, so that cause must not hide a wrong clock.

@@ -94,8 +94,9 @@ pub struct Retention {
     /// Set if records stay that have expired only by a clock that is ahead, because the trash might evict them. It is the
     /// distance by which all stamps of the last `retention.ms` are ahead of the confirmed time.
     pub clock_wait: Option<Duration>,
-    /// Whether records stay, for the same reason, that have expired only by the recent [`Self::change`].
-    pub awaits_change: bool,
+    /// Set if records stay, for the same reason, that have expired only by a recent change of the config files. It is the
+    /// retention without that part of [`Self::change`].
+    pub file_wait: Option<RetentionLimits>,
 }
 
 /// The laxer settings under which the older records of a partition were written. If only the current settings remove

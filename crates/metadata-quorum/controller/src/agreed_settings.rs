@@ -114,23 +114,9 @@ impl Transition<'_> {
         values.retain(|key, _| retention_basis::is_previous_default(key));
         values.extend(previous_basis);
         values.extend(laxer_values(&laxest, &current));
-        self.record(SettingsImage::DEFAULTS, &values, is_from_files || self.keeps_change_by_files(&current))
-    }
-
-    /// Whether the `current` defaults still have a value that the files made stricter recently. A command that changes
-    /// another key must not hide that.
-    fn keeps_change_by_files(&self, current: &Overrides) -> bool {
-        let earlier = self.view.image.settings().earlier(SettingsImage::DEFAULTS);
-        let Some(earlier) = earlier.filter(|it| it.is_from_files) else { return false };
-        let previous: Vec<Overrides> = self
-            .layers_before()
-            .into_iter()
-            .map(|it| uniform::topic_values(&Overrides::new(), &it))
-            .collect();
-        earlier.values.iter().any(|SettingValue { name, value }| {
-            current.get(name).is_some_and(|it| it != value)
-                && previous.iter().all(|it| it.get(name) == current.get(name))
-        })
+        // A command must not hide what the files have changed. Brokers see which keys have a dynamic config.
+        let was_from_files = before.earlier(SettingsImage::DEFAULTS).is_some_and(|it| it.is_from_files);
+        self.record(SettingsImage::DEFAULTS, &values, is_from_files || was_from_files)
     }
 
     /// Keeps the previous retention of the trash in effect for one more period, because the trash is the safeguard

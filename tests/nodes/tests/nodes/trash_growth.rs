@@ -309,6 +309,72 @@ fn a_low_disk_ends_the_wait_after_a_stricter_file_unless_that_has_ended_the_comp
     }
 }
 
+/// Starts one node with these lines in its file, and writes three segments of live keys to `table`.
+async fn start_with_table(lines: &str) -> Cluster {
+    let cluster = Cluster::start_configured(1, 1, format!("{CONFIG}{lines}").leak()).await;
+    let client = cluster.client(1).await;
+    create_on(&client, "table", &[1], &[("internal.segment.bytes", "1500")]).await;
+    wait_for_isr(&client, "table", "1 [1]").await;
+    for key in ["a", "b", "c"] {
+        produce(&client, "table", -1, keyed(key, Some(&"x".repeat(1_000)))).await.expect("it is accepted");
+    }
+    sleep(Duration::from_secs(5)).await;
+    cluster
+}
+
+/// Restarts the node with these lines in its file, and lets retention run.
+async fn restart_with(cluster: &mut Cluster, lines: &str) -> Client {
+    cluster.stop(1).await;
+    cluster.extra = format!("{CONFIG}{lines}").leak();
+    cluster.boot(1).await;
+    sleep(Duration::from_secs(30)).await;
+    cluster.client(1).await
+}
+
+#[test]
+fn a_size_limit_waits_after_the_files_have_ended_the_compaction_until_a_command_sets_the_policy() {
+    const LIMIT: &str = "log.retention.bytes=4000\n";
+    for (kind, resource, key) in [(2, "table", "cleanup.policy"), (4, "", "log.cleanup.policy")] {
+        run(async {
+            let mut cluster = start_with_table(&format!("{LIMIT}log.cleanup.policy=compact,delete\n")).await;
+            let client = restart_with(&mut cluster, LIMIT).await;
+            for _ in 0..10 {
+                let record = keyed("c", Some(&"y".repeat(1_000)));
+                produce(&client, "table", -1, record).await.expect("it is accepted");
+            }
+            set_free_space(&cluster, 1, THRESHOLD - 100_000).await;
+            let client = restart_with(&mut cluster, LIMIT).await;
+            assert_eq!(offset_at(&client, "table", EARLIEST).await, 0);
+
+            configure(&client, kind, resource, key, "delete").await;
+            sleep(Duration::from_secs(30)).await;
+            assert_eq!(offset_at(&client, "table", EARLIEST).await, 9, "{key}");
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn a_limit_that_a_command_sets_does_not_wait_for_the_files() {
+    const POLICY: &str = "log.cleanup.policy=compact,delete\n";
+    let commands = [
+        (2, "table", "retention.ms", "2000", 3),
+        (4, "", "log.retention.ms", "2000", 3),
+        (2, "table", "retention.bytes", "1024", 1),
+    ];
+    for (kind, resource, key, value, start_offset) in commands {
+        run(async {
+            let mut cluster = start_with_table(POLICY).await;
+            let client = restart_with(&mut cluster, &format!("{POLICY}log.retention.ms=2000\n")).await;
+            assert_eq!(offset_at(&client, "table", EARLIEST).await, 0);
+            configure(&client, kind, resource, key, value).await;
+            sleep(Duration::from_secs(60)).await;
+            assert_eq!(offset_at(&client, "table", EARLIEST).await, start_offset, "{key}");
+            cluster.stop_all().await;
+        });
+    }
+}
+
 #[test]
 fn the_entry_of_a_mistaken_compaction_loses_only_its_oldest_segments() {
     run(async {

@@ -328,9 +328,9 @@ fn apply_untiered_retention(
     let steps =
         plane.retention_steps((key, state.dir), (log, &mut state.retention_plan), &retention, committed)?;
     let deleted = steps.iter().map(|(start, disposal)| log.delete_segments_below(*start, disposal)).sum();
-    let wait = match retention.awaits_change {
-        true => Some((RetentionWait::ConfigFile, retention.limits)),
-        false => retention
+    let wait = match retention.file_wait {
+        Some(_) => Some((RetentionWait::ConfigFile, retention.limits)),
+        None => retention
             .clock_wait
             .map(|_| (RetentionWait::Clock, RetentionLimits { bytes: None, ..retention.limits })),
     };

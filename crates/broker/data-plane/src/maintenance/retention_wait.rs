@@ -10,6 +10,7 @@ use removal::Retention;
 
 use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
+use crate::trash::FileChange;
 
 /// The use of each directory at the start of a retention check.
 pub struct RetentionWaits {
@@ -29,7 +30,15 @@ impl RetentionWaits {
                 sizes[state.dir] += log.size_bytes();
             }
         }
-        Self { sizes, has_trash: plane.trash.dirs.iter().map(|it| it.evictable_bytes() > 0).collect() }
+        Self {
+            sizes,
+            has_trash: plane
+                .trash
+                .dirs
+                .iter()
+                .map(|it| it.has(|entry| !entry.is_held && entry.bytes > 0))
+                .collect(),
+        }
     }
 
     /// Sets the waits of a replica's `retention`.
@@ -40,38 +49,31 @@ impl RetentionWaits {
         state: &PartitionState,
         retention: &mut Retention,
     ) {
-        retention.awaits_change = self.awaits_change(plane, partition, state, retention);
+        let change = plane.trash.observe(partition.key.0, &state.settings).by_files;
+        retention.file_wait =
+            change.filter(|it| self.awaits_files(plane, partition, state, it)).map(|it| it.limits);
         if self.awaits_clock(plane, partition, state) {
             retention.clock_wait = Some(plane.options.clock.lead_for(retention.longest_age()));
         }
     }
 
-    fn awaits_change(
+    fn awaits_files(
         &self,
         plane: &PlaneState,
         partition: &Partition,
         state: &PartitionState,
-        retention: &Retention,
+        change: &FileChange,
     ) -> bool {
-        let (settings, dir) = (&state.settings, state.dir);
-        // Unlike the broker's own record of a change, that in the metadata does not start again with each restart.
-        let cause = match &settings.earlier {
-            Some((_, cause)) => Some(*cause),
-            None if settings.has_unagreed_rule => retention.change.as_ref().map(|(_, it)| it.cause),
-            None => None,
-        };
-        if cause != Some(TrashCause::NodeConfigChanged) {
-            return false;
-        }
         // The same change makes busy logs fill the disk, so the live keys of quiet ones must not give way to them.
-        let has_lost_compaction = !settings.topic.cleanup.compact
-            && settings.earlier.as_ref().is_some_and(|(earlier, _)| !earlier.cleanup.delete)
-            && plane.trash.history.has_seen_laxer_retention(partition.key.0);
+        if change.has_ended_compaction {
+            return true;
+        }
+        let dir = state.dir;
         // An operator may have made the change to free space.
         let needs_space = plane.dirs.space.is_short(dir)
             || (plane.dirs.space.spare_bytes(dir) == 0
                 && !plane.dirs.on_file_system_of(dir).any(|it| self.has_trash[it]));
-        has_lost_compaction || (has_other_limit(partition, state) && !needs_space)
+        has_other_limit(partition, state) && !needs_space
     }
 
     fn awaits_clock(&self, plane: &PlaneState, partition: &Partition, state: &PartitionState) -> bool {

@@ -30,7 +30,11 @@ pub async fn run(plane: Arc<PlaneState>) {
     while plane.stop.run_until_cancelled(tokio::time::sleep(delay)).await.is_some() {
         let versioned = plane.progress.borrow().applied.clone();
         let trash = &plane.trash;
-        trash.history.expire(trash.change_window(&plane.options), &versioned.image);
+        trash.history.expire(
+            trash.change_window(&plane.options),
+            &versioned.image,
+            plane.options.clock.agreed(),
+        );
         let period = expiry_hold::period(&versioned, trash.retention());
         let may_expire = hold.allows_expiry(&versioned, plane.options.clock.now(), period);
         trash.set_hold(&plane.options, hold.remaining(plane.options.clock.now(), period));

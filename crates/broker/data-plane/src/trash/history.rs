@@ -14,11 +14,13 @@
 //! TOPIC_ID 604800000,-1,-1,-1 3:500,1:-                       the past rules, and each partition's end epoch and offset
 //! TOPIC_ID basis false,gzip:-1                                the configs on which the retention limits depend
 //! TOPIC_ID codec gzip                                         the codec of the newest batch before a recent upgrade from 0.4
+//! TOPIC_ID files -1,-1,0,86400000 1700000000000               the rules before a change of the config files, and its time
 //! TOPIC_ID unreported                                         a config file made the last change, and no entry shows it yet
 //! unconfirmed                                                 the config file is new, and no agreement confirms it
 //! ```
 
 mod basis;
+mod file_change;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -32,13 +34,15 @@ use log::RetentionLimits;
 use log::deletion_hold::DeletionKind;
 use log::trash::Reason;
 use metadata::Image;
-use model::{LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TrashCause, is_planted};
+use model::{AgreedTime, LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TrashCause, is_planted};
 use net::Clock;
 use records::codec::Codec;
 use removal::{Detail, DetailFlag, Protection};
 
 use crate::settings::TopicSettings;
 pub use crate::trash::history::basis::PeerComparison;
+pub use crate::trash::history::file_change::FileChange;
+use crate::trash::history::file_change::RulesBeforeFiles;
 
 const FILE_NAME: &str = "kastle-deletion-settings";
 const UNCONFIRMED_LINE: &str = "unconfirmed\n";
@@ -87,6 +91,8 @@ pub struct SettingsChange {
     pub compaction: Option<Reason>,
     /// See [`removal::Retention::is_unconfirmed`].
     pub is_unconfirmed: bool,
+    /// The part of the change in retention that only config files have made.
+    pub by_files: Option<FileChange>,
 }
 
 /// The recent settings of all topics in the cluster.
@@ -99,6 +105,7 @@ pub struct SettingsHistory {
 struct HistoryState {
     topics: BTreeMap<TopicId, TopicHistory>,
     past: BTreeMap<TopicId, PastRules>,
+    before_files: BTreeMap<TopicId, RulesBeforeFiles>,
     /// The topics whose last change is from a config file and has no trash entry yet. `doctor` reports the first one.
     unreported: BTreeSet<TopicId>,
     /// The time at which the config file was found to be new or changed, without agreed settings. That concerns all
@@ -216,7 +223,11 @@ impl SettingsHistory {
         let unconfirmed = copies.iter().any(|text| text.ends_with(UNCONFIRMED_LINE)).then(|| clock.now());
         let (mut past, mut unreported) = (BTreeMap::new(), BTreeSet::<TopicId>::new());
         let (mut bases, mut earlier_codecs) = (BTreeMap::new(), BTreeMap::new());
+        let mut before_files: BTreeMap<TopicId, RulesBeforeFiles> = BTreeMap::new();
         for line in copies.iter().flat_map(|text| text.lines()) {
+            if let Some((id, rules)) = RulesBeforeFiles::decode(line) {
+                before_files.insert(id, before_files.get(&id).map_or(rules, |it| rules.with_copy(it)));
+            }
             if let Some((id, text)) = line.split_once(BASIS_INFIX)
                 && let Some((id, basis)) = id.parse::<TopicId>().ok().zip(RetentionBasis::parse(text))
             {
@@ -236,6 +247,7 @@ impl SettingsHistory {
         let state = HistoryState {
             topics,
             past,
+            before_files,
             unreported,
             unconfirmed,
             bases,
@@ -255,7 +267,7 @@ impl SettingsHistory {
         }
     }
 
-    pub(super) fn observe(&self, topic: TopicId, settings: &TopicSettings) -> SettingsChange {
+    pub(crate) fn observe(&self, topic: TopicId, settings: &TopicSettings) -> SettingsChange {
         let (current, now, mut state) = (Rules::of(settings), self.clock.now(), self.lock());
         let known = state.topics.get(&topic).copied();
         let change = (TrashCause::RetentionChanged, now);
@@ -274,7 +286,7 @@ impl SettingsHistory {
         history.follows_source = follows_source;
         let mut is_stricter = history.current.laxest(current) != current;
         if is_stricter {
-            let is_static = history.is_from_file && !settings.is_retention_dynamic;
+            let is_static = history.is_from_file && !settings.is_retention_dynamic();
             history.change = if is_static { (TrashCause::NodeConfigChanged, now) } else { change };
             if is_static && settings.has_unagreed_rule {
                 state.unconfirmed = Some(now);
@@ -283,14 +295,23 @@ impl SettingsHistory {
         let mut tightened = state.replace_basis(topic, &settings.basis);
         // Release 0.4 stored no basis, but its rules show a compaction.
         tightened[SIZE] |= history.current.0[LAG].is_some() && !settings.topic.cleanup.compact;
+        let mut previous = history.current;
         for kind in (0..tightened.len()).filter(|&kind| tightened[kind] && current.0[kind].is_some()) {
-            history.earlier.0[kind] = None;
+            (previous.0[kind], history.earlier.0[kind]) = (None, None);
             if !is_stricter {
                 history.change =
                     if history.is_from_file { (TrashCause::NodeConfigChanged, now) } else { change };
             }
             is_stricter = true;
         }
+        let may_be_by_files =
+            if settings.earlier.is_some() { settings.before_files.is_some() } else { history.is_from_file };
+        if may_be_by_files && previous.laxest(current).retention() != current.retention() {
+            let rules = RulesBeforeFiles::new(previous, state.before_files.get(&topic));
+            state.before_files.insert(topic, rules);
+            state.is_dirty = true;
+        }
+        let by_files = FileChange::of(settings, state.before_files.get(&topic));
         (history.current, history.earlier, history.is_from_file) =
             (current, history.earlier.laxest(current), false);
         state.is_dirty |= known.is_none_or(|it| it.current != current);
@@ -305,11 +326,12 @@ impl SettingsHistory {
         };
         // The record of the files' change may have expired before its first removal.
         let is_unreported = !is_stricter && state.unreported.contains(&topic);
-        let cause = if is_unreported { TrashCause::NodeConfigChanged } else { cause };
+        let cause = if is_unreported || by_files.is_some() { TrashCause::NodeConfigChanged } else { cause };
         // Without a record in the metadata, a command may have changed the topic while this broker was down.
-        let is_lag_by_file = earlier.0[LAG] > current.0[LAG] && !settings.is_lag_dynamic;
+        let is_lag_by_file =
+            earlier.0[LAG] > current.0[LAG] && !settings.is_limit_dynamic(DeletionKind::Compaction);
         let is_by_file = cause == TrashCause::NodeConfigChanged
-            && (settings.earlier.is_some() || !settings.is_compaction_dynamic || is_lag_by_file);
+            && (settings.earlier.is_some() || !settings.is_compaction_dynamic() || is_lag_by_file);
         if is_stricter && is_by_file {
             state.unreported.insert(topic);
         } else if is_stricter {
@@ -324,19 +346,15 @@ impl SettingsHistory {
         let limits = earlier.retention();
         let reason = || Reason::new(cause, format!("before: {limits}")).with_limits(current.retention());
         let is_unconfirmed = settings.has_unagreed_rule && state.unconfirmed.is_some();
-        let compacts_by_file = settings.topic.cleanup.compact && !settings.is_compaction_dynamic;
+        let compacts_by_file = settings.topic.cleanup.compact && !settings.is_compaction_dynamic();
         let unconfirmed_compaction = (is_unconfirmed && compacts_by_file).then(unconfirmed_reason);
         SettingsChange {
             retention: (earlier.0[..2] != current.0[..2] && !is_planted!(ChangedRetentionIsRoutine))
                 .then(|| (limits, reason())),
             compaction: (earlier.0[2..] != current.0[2..]).then(compaction).or(unconfirmed_compaction),
             is_unconfirmed,
+            by_files,
         }
-    }
-
-    /// Whether this broker has recently seen the topic with a laxer retention. A new topic has only the earlier defaults.
-    pub fn has_seen_laxer_retention(&self, topic: TopicId) -> bool {
-        self.lock().topics.get(&topic).is_some_and(|it| it.earlier.retention() != it.current.retention())
     }
 
     /// Returns the protection of a partition by the past changes that this broker has seen.
@@ -387,6 +405,8 @@ impl SettingsHistory {
         let state = &mut *self.lock();
         if let Some(history) = state.topics.get(&deleted).filter(|_| !state.topics.contains_key(&restored)) {
             state.topics.insert(restored, *history);
+            let before_files = state.before_files.get(&deleted).copied();
+            state.before_files.extend(before_files.map(|it| (restored, it)));
             state.is_dirty = true;
         }
     }
@@ -398,7 +418,7 @@ impl SettingsHistory {
 
     /// Turns the changes that are older than `window` into past ones. Forgets the topics that neither exist nor were
     /// deleted recently.
-    pub fn expire(&self, window: Duration, image: &Image) {
+    pub fn expire(&self, window: Duration, image: &Image, time: AgreedTime) {
         let (now, state) = (self.clock.now(), &mut *self.lock());
         state.is_dirty |= state.unconfirmed.take_if(|found_at| now.since(*found_at) >= window).is_some();
         state.topics.retain(|id, history| {
@@ -415,6 +435,12 @@ impl SettingsHistory {
             topic.is_some() || image.deleted_topic(*id).is_some()
         });
         state.past.retain(|id, _| state.topics.contains_key(id));
+        state.before_files.retain(|id, rules| {
+            state.is_dirty |= rules.stamp(time);
+            let is_recent = rules.is_recent(window, time) && state.topics.contains_key(id);
+            state.is_dirty |= !is_recent;
+            is_recent
+        });
         state.unreported.retain(|id| state.topics.contains_key(id));
         state.bases.retain(|id, _| state.topics.contains_key(id));
         let codecs = state.earlier_codecs.len();
@@ -429,7 +455,9 @@ impl SettingsHistory {
 
     /// Updates the files in `dirs`. After an error, they stay out of date.
     pub fn write<'a>(&self, disk: &dyn Disk, dirs: impl Iterator<Item = &'a PathBuf>) {
-        let HistoryState { topics, past, unreported, unconfirmed, bases, earlier_codecs, .. } = {
+        let HistoryState {
+            topics, past, before_files, unreported, unconfirmed, bases, earlier_codecs, ..
+        } = {
             let mut state = self.lock();
             state.is_dirty = false;
             HistoryState::clone(&state)
@@ -439,11 +467,12 @@ impl SettingsHistory {
         };
         let unconfirmed = unconfirmed.map(|_| UNCONFIRMED_LINE.to_owned());
         let past = past.iter().map(|(id, it)| it.encode(*id));
+        let before_files = before_files.iter().map(|(id, it)| it.encode(*id));
         let unreported = unreported.iter().map(|id| format!("{id}{UNREPORTED_SUFFIX}\n"));
         let bases = bases.iter().map(|(id, it)| format!("{id}{BASIS_INFIX}{it}\n"));
         let codecs = earlier_codecs.iter().map(|(id, (it, _))| format!("{id}{CODEC_INFIX}{}\n", it.name()));
-        let lines = topics.iter().map(line).chain(past).chain(bases).chain(codecs).chain(unreported);
-        let text: String = lines.chain(unconfirmed).collect();
+        let lines = topics.iter().map(line).chain(past).chain(before_files).chain(bases).chain(codecs);
+        let text: String = lines.chain(unreported).chain(unconfirmed).collect();
         for dir in dirs {
             if let Err(error) = write_atomically(disk, &dir.join(FILE_NAME), text.as_bytes()) {
                 tracing::debug!(dir = %dir.display(), %error, "cannot write {FILE_NAME}");

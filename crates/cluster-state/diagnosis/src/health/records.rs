@@ -156,30 +156,29 @@ fn check_moves(node: &NodeObservation, report: &mut HealthReport) {
 
 /// Reports the retention and the compactions that wait after a config change.
 fn check_postponed(node: &NodeObservation, report: &mut HealthReport) {
-    let names: Vec<String> = node.faults(fault_kind::RETENTION_POSTPONED).map(name).collect();
-    if !names.is_empty() {
-        let (id, names) = (node.id, text::some_of(&names));
-        report.warn(
-            (Check::Records, "retention-postponed"),
-            &[id],
-            format!("broker {id} still has records that a change of its config file will remove: {names}"),
-            "if the new retention or cleanup policy was a mistake, correct the file on every broker that has it, and restart them. \
-             Otherwise it applies after log.trash.retention.ms at the latest. If you need the disk space now, run \
-             `kastle records delete`",
-        );
-    }
-    let names: Vec<String> = node.faults(fault_kind::COMPACTION_POSTPONED).map(name).collect();
-    if !names.is_empty() {
-        let (id, names) = (node.id, text::some_of(&names));
-        report.warn(
-            (Check::Records, "compaction-postponed"),
-            &[id],
-            format!("broker {id} postpones compaction after a config change, for lack of disk space: {names}"),
-            "if the change of cleanup.policy or another compaction setting was a mistake, revert it now. Otherwise add \
-             disk space. Compaction runs after log.trash.retention.ms, or once free space is below \
-             log.trash.min.free.bytes, and the trash may then be unable to retain the removed records",
-        );
-    }
+    let mut warn = |kind, code, problem: &str, advice| {
+        let (id, names): (_, Vec<String>) = (node.id, node.faults(kind).map(name).collect());
+        if !names.is_empty() {
+            let message = format!("broker {id} {problem}: {}", text::some_of(&names));
+            report.warn((Check::Records, code), &[id], message, advice);
+        }
+    };
+    warn(
+        fault_kind::RETENTION_POSTPONED,
+        "retention-postponed",
+        "still has records that a change of its config file will remove",
+        "if the new retention or cleanup policy was a mistake, correct the file on every broker that has it, and restart \
+         them. Otherwise it applies after log.trash.retention.ms at the latest, or as soon as you set the same value as a \
+         config of the topic or as a cluster-wide default",
+    );
+    warn(
+        fault_kind::COMPACTION_POSTPONED,
+        "compaction-postponed",
+        "postpones compaction after a config change, for lack of disk space",
+        "if the change of cleanup.policy or another compaction setting was a mistake, revert it now. Otherwise add \
+         disk space. Compaction runs after log.trash.retention.ms, or once free space is below \
+         log.trash.min.free.bytes, and the trash may then be unable to retain the removed records",
+    );
 }
 
 /// Reports evictions from the trash. A requested deletion gets only a note, because it is the way to free disk space.

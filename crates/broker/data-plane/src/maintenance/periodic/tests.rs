@@ -7,7 +7,7 @@ use disk::{Disk, MemDisk, write_atomically};
 use futures_util::FutureExt;
 use log::Log;
 use log::deletion_hold::{DeletionHold, FILE_NAME};
-use model::{AgreedValue, AgreedValues, LeaderEpoch, Offset, Timestamp, TopicId, TrashCause};
+use model::{AgreedTime, AgreedValue, AgreedValues, LeaderEpoch, Offset, Timestamp, TopicId, TrashCause};
 use record_schemas::metadata::{ConfigRecord, RegisterBrokerRecord, RemoveTopicRecord, SettingValue};
 use records::batch::{BatchBuilder, NewRecord, patch};
 use records::codec::Codec;
@@ -186,7 +186,11 @@ fn a_new_broker_without_agreed_settings_does_not_erase_by_its_own_file_at_first(
             harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
             plane.progress.send_modify(|progress| progress.has_caught_up = true);
             let window = if is_recent { Duration::MAX } else { Duration::ZERO };
-            plane.trash.history.expire(window, &plane.options.published.get().image);
+            plane.trash.history.expire(
+                window,
+                &plane.options.published.get().image,
+                plane.options.clock.agreed(),
+            );
             // The harness confirms the metadata every second.
             tokio::time::sleep(Duration::from_millis(1_100)).await;
             assert_eq!(after_retention(&harness).await.0, 1);
@@ -371,6 +375,53 @@ fn a_compaction_that_ends_with_the_upgrade_from_0_4_counts_as_a_new_size_limit()
     }
 }
 
+#[test]
+fn a_file_that_loses_a_line_at_the_upgrade_from_0_4_keeps_the_records_for_one_period() {
+    let cases = [
+        ("-1,-1,0,86400000", "", 0),
+        ("-1,-1,0,86400000", "delete", 1),
+        ("-1,-1,0,86400000", "compact,delete", 0),
+        ("-1,-1,-1,-1", "", 1),
+    ];
+    for (rules, own_policy, start) in cases {
+        run(async {
+            let (disk, history) = (disk(), format!("{TOPIC} {rules} {rules} retention-changed\n"));
+            write_expired_record(&disk);
+            write_atomically(&disk, Path::new("/a/kastle-deletion-settings"), history.as_bytes())
+                .expect("no fault");
+            let mut harness = Harness::open(&disk, false).await;
+            let config = |name: &str, value: &str| {
+                let (resource_name, name) = ("t".to_owned(), name.to_owned());
+                ConfigRecord { resource_type: 2, resource_name, name, value: Some(value.to_owned()) }.into()
+            };
+            let mut records = vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)];
+            records.extend((!own_policy.is_empty()).then(|| config("cleanup.policy", own_policy)));
+            harness.apply_records(records).await;
+            // Neither the first agreement nor another config ends the wait.
+            let week = AgreedValue { value: "604800000".to_owned(), ..AgreedValue::default() };
+            let agreed: AgreedValues = [("log.retention.ms".to_owned(), week)].into();
+            harness.apply_records(vec![(&agreed).into(), config("retention.bytes", "1000000000")]).await;
+            tokio::time::sleep(Duration::from_millis(1_100)).await;
+            assert_eq!(after_retention(&harness).await.0, start, "{rules} {own_policy}");
+
+            // The period continues after a restart.
+            let (plane, dirs) = (&harness.data.plane, [Path::new("/a").to_owned()]);
+            let (image, day) = (&plane.options.published.get().image, Duration::from_secs(86_400));
+            let now = plane.options.clock.agreed().stamp.get();
+            let after = |hours: i64| AgreedTime::exact(Timestamp::new(now + hours * 3_600_000));
+            plane.trash.history.expire(day, image, after(0));
+            plane.trash.history.write(&disk, dirs.iter());
+            let history = SettingsHistory::read(&disk, &dirs, plane.options.clock.clone());
+            let settings = plane.partitions()[0].peek().settings.clone();
+            let waits = [23, 24].map(|hours| {
+                history.expire(day, image, after(hours));
+                history.observe(TOPIC, &settings).by_files.is_some()
+            });
+            assert_eq!(waits, [own_policy != "delete", false], "{rules} {own_policy}");
+        });
+    }
+}
+
 fn one_record(offset: i64, codec: Codec) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Offset::new(offset), LeaderEpoch::new(0)).codec(codec, None);
     builder.push(&NewRecord { value: Some(b"v"), ..NewRecord::default() });
@@ -486,7 +537,11 @@ fn a_followed_start_without_agreed_settings_is_held_and_listed() {
         let config = ConfigRecord { resource_type: 2, resource_name, name, value: Some("-1".to_owned()) };
         harness.apply_records(vec![topic(TOPIC, "t"), config.into(), partition(TOPIC, 0, &[1], 1)]).await;
         let plane = &harness.data.plane;
-        plane.trash.history.expire(Duration::ZERO, &plane.options.published.get().image);
+        plane.trash.history.expire(
+            Duration::ZERO,
+            &plane.options.published.get().image,
+            plane.options.clock.agreed(),
+        );
         let replica = plane.partitions().remove(0);
         {
             let state = &mut *replica.write();
@@ -567,7 +622,11 @@ fn a_past_change_without_agreed_settings_protects_the_existing_records_across_a_
         let mut harness = Harness::open_configured(&disk, "log.cleanup.policy=compact,delete").await;
         harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
         let plane = &harness.data.plane;
-        plane.trash.history.expire(Duration::ZERO, &plane.options.published.get().image);
+        plane.trash.history.expire(
+            Duration::ZERO,
+            &plane.options.published.get().image,
+            plane.options.clock.agreed(),
+        );
         tokio::time::sleep(Duration::from_millis(1_100)).await;
         assert_eq!(after_retention(&harness).await.0, 1);
         assert!(plane.trash.dirs[0].has(|it| it.reason.cause == TrashCause::NodeConfigChanged));
@@ -600,7 +659,11 @@ fn a_change_during_an_upgrade_still_protects_its_records_after_the_first_agreeme
         let agreed: AgreedValues = [("log.retention.ms".to_owned(), week)].into();
         harness.apply_records(vec![(&agreed).into()]).await;
         let plane = &harness.data.plane;
-        plane.trash.history.expire(Duration::ZERO, &plane.options.published.get().image);
+        plane.trash.history.expire(
+            Duration::ZERO,
+            &plane.options.published.get().image,
+            plane.options.clock.agreed(),
+        );
         tokio::time::sleep(Duration::from_millis(1_100)).await;
         assert_eq!(after_retention(&harness).await.0, 1);
         assert!(plane.trash.dirs[0].has(|it| it.reason.cause == TrashCause::RetentionChanged));

@@ -52,7 +52,10 @@ impl ManifestWriter<'_> {
             let is_untiered = state.log.as_ref().is_some_and(Log::has_untiered_start);
             (state.remote.start(), is_untiered || state.remote.was_enabled_after(written_in))
         };
-        if !may_have_started_untiered || start <= deleted_below || segments.iter().all(|it| start <= it.base()) {
+        if !may_have_started_untiered
+            || start <= deleted_below
+            || segments.iter().all(|it| start <= it.base())
+        {
             return Ok(false);
         }
         let (last_deleted, cause) =
