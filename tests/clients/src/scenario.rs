@@ -293,7 +293,11 @@ impl<'a> Scenario<'a> {
     fn finish(&mut self) -> Result<u64> {
         self.write(self.records)?;
         let records = self.records;
-        self.wait("records are not written", |scenario| Ok(scenario.written == records))?;
+        // The producer flushes each chunk, so a slow machine leaves it many of them.
+        while self.written < records {
+            let before = self.written;
+            self.wait("records are not written", |scenario| Ok(scenario.written > before))?;
+        }
         self.wait("records are missing", |scenario| Ok(scenario.checker.saw_all(records)))?;
         let all = u64::from(records);
         self.wait(
