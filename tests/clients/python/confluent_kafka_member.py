@@ -11,6 +11,8 @@ from confluent_kafka import Consumer, KafkaException, Producer
 from groups import REBALANCE_ERRORS
 from member import produce, run_member
 
+# src/rdkafka_member.rs explains the timeout.
+LATE_ERRORS = (*REBALANCE_ERRORS, "_TIMED_OUT")
 CLASSIC = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 500}
 STYLES = {
     "eager": {**CLASSIC, "partition.assignment.strategy": "range"},
@@ -33,7 +35,7 @@ def member(bootstrap, group, topic, style, instance=None):
         return [(message.partition(), message.offset(), message.value()) for message in messages]
 
     owned = lambda: sorted(it.partition for it in consumer.assignment())
-    is_rebalance_error = lambda error: isinstance(error, KafkaException) and error.args[0].name() in REBALANCE_ERRORS
+    is_rebalance_error = lambda error: isinstance(error, KafkaException) and error.args[0].name() in LATE_ERRORS
     run_member(poll, owned, lambda: consumer.commit(asynchronous=False), is_rebalance_error)
     consumer.close()
 

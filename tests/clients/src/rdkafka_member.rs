@@ -22,7 +22,8 @@ use rdkafka::producer::{BaseRecord, Producer, ThreadedProducer};
 const BATCH: usize = 500;
 const POLL: Duration = Duration::from_millis(200);
 const FLUSH: Duration = Duration::from_secs(60);
-/// The errors of a commit that lost a race with a rebalance.
+/// The errors of a commit that lost a race with a rebalance or a heartbeat. In the consumer protocol, librdkafka closes the
+/// connection if a heartbeat takes longer than its interval, and fails the other requests on it with a timeout.
 const REBALANCE_ERRORS: &[Code] = &[
     Code::RebalanceInProgress,
     Code::IllegalGeneration,
@@ -30,6 +31,7 @@ const REBALANCE_ERRORS: &[Code] = &[
     Code::StaleMemberEpoch,
     Code::FencedMemberEpoch,
     Code::NoOffset,
+    Code::OperationTimedOut,
 ];
 
 fn main() -> Result<()> {
