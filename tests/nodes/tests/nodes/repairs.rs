@@ -46,6 +46,29 @@ fn replicas_with_damage_in_different_places_of_a_segment_repair_each_other() {
 }
 
 #[test]
+fn killed_replicas_repair_each_other_above_their_checkpoints() {
+    run(async {
+        let mut site = Site::start(&[2, 3, 4], &[("min.insync.replicas", "2")]).await;
+        let client = site.cluster.client(2).await;
+        let mut writer = RecordWriter::new(&client, "t");
+        for offset in 60..66 {
+            writer.put(None, &format!("k{offset}"), Some("v")).await;
+        }
+        site.committed.extend(writer.committed);
+        (2..=4).for_each(|node| site.cluster.kill_for_restart(node));
+        for (node, offset) in [(2, 61), (3, 62), (4, 63)] {
+            site.flip(node, offset);
+            site.cluster.boot(node).await;
+        }
+        settle().await;
+        for node in 2..=4 {
+            assert_eq!(site.damaged(node).await, []);
+            site.check_records(node).await;
+        }
+    });
+}
+
+#[test]
 fn a_source_that_fails_a_read_repairs_itself() {
     run(async {
         let site = Site::start(&[2, 3, 4], &[]).await;

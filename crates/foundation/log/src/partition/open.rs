@@ -7,10 +7,11 @@
 //! An offset gap between segments is attributed to compaction if it is below the recovery point or the
 //! cleaner checkpoint, since only synced records are compacted. After a segment that shows signs of
 //! compaction, it may be due to compaction or to a power loss: a follower fetches again from there, and a
-//! leader keeps what it has. Anywhere else records were lost. The log is truncated at the gap, unless they
-//! were committed and no power loss explains it.
+//! leader keeps what it has. Anywhere else records were lost. The log is truncated at the gap, unless no
+//! power loss explains it.
 //!
 //! A bad batch that is known to have been complete is [damage](crate::integrity), and truncates nothing.
+//! After a kill, that is any batch before an intact one.
 //! A batch is also bad if its base offset or leader epoch contradicts the [intents](crate::intents).
 //!
 //! Removed records go to the [trash](crate::trash). A torn write goes there only during a migration.
@@ -310,7 +311,7 @@ impl Log {
         if self.end_offset >= base || base <= compacted_end.max(params.start_offset) {
             return None;
         }
-        if params.was_killed && base <= params.high_watermark && self.record_unannounced_gap(index) {
+        if params.was_killed && self.record_unannounced_gap(index) {
             return None;
         }
         if self.segments[index - 1].has_gaps {

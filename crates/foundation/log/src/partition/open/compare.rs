@@ -7,6 +7,7 @@ use disk::{DirEntry, OpenMode};
 use model::Offset;
 
 use super::{RecoveryParams, RecoveryReport, SegmentCorruption};
+use crate::damage::Damage;
 use crate::dirs::log_dir::MANIFEST_FILE;
 use crate::error::LogError;
 use crate::log_end::LogEnd;
@@ -225,7 +226,7 @@ impl Log {
             let contradicted = listed.filter(|it| it.is_closed && segment.summary.is_none());
             self.manifest.contradicted.extend(contradicted.map(|it| it.base..it.end));
             if !is_explained {
-                self.recover_damage(index, params)?;
+                self.recover_damage(index, params, None)?;
             }
         }
         if missing_active.is_none() {
@@ -295,9 +296,10 @@ impl Log {
                 }
                 Err(error) => !error.is_exhausted(),
             };
-        if is_suspect && base < self.complete_end(params) {
+        let after_kill = scanned.as_ref().ok().and_then(Option::as_ref).filter(|_| params.was_killed);
+        if after_kill.is_some() || (is_suspect && base < self.complete_end(params)) {
             (self.segments[index].size, self.end_offset, self.epochs) = (size, end, epochs);
-            self.recover_damage(index, params)?;
+            self.recover_damage(index, params, after_kill)?;
             scanned = self.scan(index, 0, Some(params.recovery_point), &mut SummaryCheck::new(base, None));
         }
         let corruption = scanned?;
@@ -366,14 +368,24 @@ impl Log {
     }
 
     /// Verifies segment `index`, and keeps the damage that starts among the complete batches.
-    fn recover_damage(&mut self, index: usize, params: &RecoveryParams) -> Result<(), LogError> {
+    ///
+    /// A kill loses no write. So if a scan has found a corruption `after_kill`, all batches before an intact one were complete.
+    fn recover_damage(
+        &mut self,
+        index: usize,
+        params: &RecoveryParams,
+        after_kill: Option<&SegmentCorruption>,
+    ) -> Result<(), LogError> {
         let (complete, next) =
             (self.complete_end(params), self.segments.get(index + 1).map(|it| it.base_offset));
         let limit = Offset::new(self.segments[index].base_offset.get().saturating_add(1 << 31));
         let mut damage = self.find_damage(index, next.unwrap_or(limit))?;
-        damage.retain(|it| it.offsets.start < complete);
+        let is_tail = |it: &Damage| next.is_none() && it.offsets.end == limit;
+        // The records of a torn write may contain batches, but those do not reach the end of the file.
+        let trusts_later_batches = after_kill.is_some_and(|it| !(it.is_torn && damage.iter().any(is_tail)));
+        damage.retain(|it| it.offsets.start < complete || (trusts_later_batches && !is_tail(it)));
         let segment = &mut self.segments[index];
-        if let Some(tail) = damage.last_mut().filter(|it| next.is_none() && it.offsets.end == limit) {
+        if let Some(tail) = damage.last_mut().filter(|it| is_tail(it)) {
             tail.offsets.end = complete.min(limit);
             segment.summary = segment.summary.filter(|it| it.end == complete);
         }

@@ -35,8 +35,11 @@ fn a_flipped_offset_or_epoch_is_treated_like_a_wrong_crc_after_a_kill() {
                 kill(&log, committed)
             };
             let case = format!("{epochs:?}, offset {offset}, byte {byte}, bits {bits}");
-            assert_eq!(open(offset).end_offset().get(), offset, "{case}");
-            let mut log = open(6);
+            // Only the high watermark shows that the last batch was complete.
+            if offset == 4 {
+                assert_eq!(open(offset).end_offset().get(), offset, "{case}");
+            }
+            let mut log = open(if offset == 4 { 6 } else { 0 });
             assert_eq!((log.end_offset().get(), damage(&log)), (6, vec![(offset, offset + 2)]), "{case}");
             assert_eq!(log.latest_epoch(), Some(LeaderEpoch::new(epochs[2])), "{case}");
             log = restart(&log, checkpoint(&log));
@@ -128,13 +131,13 @@ fn a_truncation_above_a_changed_header_keeps_the_batch_as_damage() {
 }
 
 #[test]
-fn a_committed_segment_that_is_missing_after_a_kill_is_repaired_although_it_was_never_synced() {
-    for base in [0, 10] {
+fn a_segment_that_is_missing_after_a_kill_is_repaired_although_it_was_never_synced() {
+    for (base, committed) in [(0, 40), (10, 40), (10, 0)] {
         let disk = MemDisk::new();
         let mut log = new_log(&disk, SEGMENT_BYTES);
         (0..20).for_each(|it| append(&mut log, 2, it / 7).expect("no fault"));
         disk.remove_file(&path(base)).expect("it exists");
-        let mut log = kill(&log, 40);
+        let mut log = kill(&log, committed);
         log.record_missing_start(Offset::ZERO).expect("no fault");
         assert_eq!(verify(&mut log), [(base, base + 10)]);
         repair(&mut log, &mut [peer()], RepairScope::Ranges).expect("repaired");
@@ -143,12 +146,25 @@ fn a_committed_segment_that_is_missing_after_a_kill_is_repaired_although_it_was_
 }
 
 #[test]
-fn a_base_offset_that_moves_ahead_within_a_closed_segment_does_not_survive_recovery() {
+fn a_base_offset_that_moves_ahead_within_a_closed_segment_is_damage() {
     let disk = MemDisk::new();
     let mut log = new_log(&disk, SEGMENT_BYTES);
     (0..8).for_each(|_| append(&mut log, 2, 0).expect("no fault"));
     inject(&disk, &mut log, 2, Fault::Flip(7, 4));
     let mut log = restart(&log, RecoveryParams { was_killed: true, ..RecoveryParams::default() });
-    assert_eq!(log.end_offset().get(), 2);
-    assert_contains(&mut log, 0, 2);
+    assert_eq!((log.end_offset().get(), verify(&mut log)), (16, vec![(2, 4)]));
+}
+
+#[test]
+fn a_bad_batch_before_an_intact_one_truncates_the_log_only_after_a_power_loss() {
+    // The length field makes the batch look like an incomplete last write.
+    for fault in [Fault::Flip(26, 64), Fault::Flip(9, 1)] {
+        for (was_killed, expected) in [(true, (8, vec![(2, 4)])), (false, (2, Vec::new()))] {
+            let disk = MemDisk::new();
+            let mut log = written(&disk, &[0; 4]);
+            inject(&disk, &mut log, 2, fault);
+            let log = restart(&log, RecoveryParams { was_killed, ..RecoveryParams::default() });
+            assert_eq!((log.end_offset().get(), damage(&log)), expected, "{fault:?}");
+        }
+    }
 }
