@@ -25,8 +25,8 @@ use crate::partitions::plane::PlaneState;
 const TIMESTAMP_AHEAD_MAX_MS: i64 = 60_000;
 const RETENTION_IN_DOUBT: &str = "records have expired only by a clock jump or a long downtime. They stay until they expire \
                                   without it, or the disk is nearly full";
-const RETENTION_POSTPONED: &str = "records have expired only by a change of the config files. They stay for up to \
-                                   log.trash.retention.ms after it";
+const RETENTION_POSTPONED: &str = "a change of the config files has ended the compaction or expired records. They stay for \
+                                   up to log.trash.retention.ms after it";
 /// The number of damaged ranges that are reported for one replica.
 const RANGES_MAX: usize = 8;
 

@@ -212,11 +212,6 @@ impl TopicSettings {
         self.timestamp_doubt.filter(|_| has_append_time || image.brokers().nth(1).is_some())
     }
 
-    /// Whether any dynamic config sets its retention.
-    pub fn is_retention_dynamic(&self) -> bool {
-        self.deletion_rules.iter().any(|it| it.kind.is_retention() && it.is_dynamic())
-    }
-
     /// Whether any dynamic config sets its compaction.
     pub fn is_compaction_dynamic(&self) -> bool {
         self.deletion_rules.iter().any(|it| !it.kind.is_retention() && it.is_dynamic())

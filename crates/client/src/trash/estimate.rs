@@ -26,6 +26,8 @@ const BROKER_KEYS: [&str; 5] = [
     "log.retention.hours",
 ];
 const TOPIC_KEYS: [&str; 4] = ["retention.ms", "retention.bytes", "cleanup.policy", "remote.storage.enable"];
+/// The source of a cluster-wide default in DescribeConfigs. Higher ones are config files and built-in defaults.
+const CLUSTER_SOURCE: i8 = 3;
 
 const NO_OFFSETS: &str = "Some partitions are not counted: their leader is unavailable, or access is denied.";
 const NO_SIZES: &str = "The size is unknown: a leader is unavailable, or Describe on the cluster is denied.";
@@ -288,7 +290,7 @@ fn new_limits(
     let (source, prefix) = match target {
         ConfigTarget::Topic(_) => (1, ""),
         ConfigTarget::Broker(_) => (2, "log."),
-        ConfigTarget::Cluster => (3, "log."),
+        ConfigTarget::Cluster => (CLUSTER_SOURCE, "log."),
     };
     let after = |key: &str| {
         let config = configs.iter().find(|it| it.name.as_str() == key)?;
@@ -309,12 +311,21 @@ fn new_limits(
     let (old_policy, new_policy) = (value(configs, "cleanup.policy")?, after("cleanup.policy")?);
     // A compacted log can exceed its size limit by the records that a compaction would remove.
     let ends_compaction = old_policy.contains("compact") && !new_policy.contains("compact");
+    // A command that sets the value of the config files ends a wait after their change.
+    let confirms = |key: &str| {
+        let is_set =
+            changes.iter().any(|(name, new)| name.strip_prefix(prefix) == Some(key) && new.is_some());
+        let is_from_files =
+            configs.iter().any(|it| it.name.as_str() == key && it.config_source > CLUSTER_SOURCE);
+        is_set && is_from_files && after(key).as_deref() == value(configs, key)
+    };
     // A negative limit is none.
     let stricter = |key: &str| {
         let (old, new) = (value(configs, key)?.parse::<i64>().ok()?, after(key)?.parse::<i64>().ok()?);
         let counts_more = key == "retention.bytes" && ends_compaction;
         let is_stricter = !old_policy.contains("delete") || counts_more || old < 0 || new < old;
-        Some((new_policy.contains("delete") && new >= 0 && is_stricter).then_some(new))
+        let applies = is_stricter || confirms(key) || confirms("cleanup.policy");
+        Some((new_policy.contains("delete") && new >= 0 && applies).then_some(new))
     };
     Some(Limits {
         is_by_offset: false,

@@ -60,6 +60,13 @@ async fn restart_with_later_peers(cluster: &mut Cluster, brokers: i32) -> Client
     cluster.client(1).await
 }
 
+/// Returns the number of logs whose retention waits after a change of the config files.
+async fn postponed(client: &Client) -> usize {
+    let facts = client.invoke(DescribeNode {}).await.expect("the facts");
+    let faults = facts.records.expect("it is a broker").faults;
+    faults.iter().filter(|it| it.kind == fault_kind::RETENTION_POSTPONED).count()
+}
+
 fn first_offset(entries: &[TrashEntry], topic: &str) -> Option<i64> {
     entries.iter().filter(|it| it.topic == topic).map(|it| it.start_offset).min()
 }
@@ -250,9 +257,7 @@ fn a_mistaken_file_leaves_records_in_the_logs_that_compaction_or_delete_records_
             starts
         };
         assert_eq!(starts(&client).await, [30, 45, 0]);
-        let facts = client.invoke(DescribeNode {}).await.expect("the facts");
-        let faults = facts.records.expect("it is a broker").faults;
-        assert_eq!(faults.iter().filter(|it| it.kind == fault_kind::RETENTION_POSTPONED).count(), 2);
+        assert_eq!(postponed(&client).await, 2);
 
         // The wait ends with the period of the trash, which a restart does not prolong.
         configure(&client, 4, "", "log.trash.retention.ms", "200000").await;
@@ -352,6 +357,34 @@ fn a_size_limit_waits_after_the_files_have_ended_the_compaction_until_a_command_
             cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn a_lost_compaction_is_reported_before_any_record_is_due() {
+    run(async {
+        let mut cluster = start_with_table("log.cleanup.policy=compact\n").await;
+        assert_eq!(postponed(&restart_with(&mut cluster, "").await).await, 1);
+        assert_eq!(postponed(&restart_with(&mut cluster, "log.cleanup.policy=compact\n").await).await, 0);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn nothing_waits_after_a_file_is_corrected_to_no_compaction() {
+    const LIMIT: &str = "log.retention.bytes=4000\n";
+    run(async {
+        let mut cluster = start_with_table(LIMIT).await;
+        restart_with(&mut cluster, &format!("{LIMIT}log.cleanup.policy=compact\n")).await;
+        let client = restart_with(&mut cluster, LIMIT).await;
+        for _ in 0..3 {
+            produce(&client, "table", -1, keyed("c", Some(&"y".repeat(1_000))))
+                .await
+                .expect("it is accepted");
+        }
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!((offset_at(&client, "table", EARLIEST).await, postponed(&client).await), (2, 0));
+        cluster.stop_all().await;
+    });
 }
 
 #[test]

@@ -41,20 +41,21 @@ impl RetentionWaits {
         }
     }
 
-    /// Sets the waits of a replica's `retention`.
+    /// Sets the waits of a replica's `retention`. Returns whether the files have ended the topic's compaction.
     pub fn apply(
         &self,
         plane: &PlaneState,
         partition: &Partition,
         state: &PartitionState,
         retention: &mut Retention,
-    ) {
+    ) -> bool {
         let change = plane.trash.observe(partition.key.0, &state.settings).by_files;
         retention.file_wait =
             change.filter(|it| self.awaits_files(plane, partition, state, it)).map(|it| it.limits);
         if self.awaits_clock(plane, partition, state) {
             retention.clock_wait = Some(plane.options.clock.lead_for(retention.longest_age()));
         }
+        change.is_some_and(|it| it.has_ended_compaction)
     }
 
     fn awaits_files(

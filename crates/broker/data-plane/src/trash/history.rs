@@ -286,7 +286,7 @@ impl SettingsHistory {
         history.follows_source = follows_source;
         let mut is_stricter = history.current.laxest(current) != current;
         if is_stricter {
-            let is_static = history.is_from_file && !settings.is_retention_dynamic();
+            let is_static = history.is_from_file && history.current.is_tightened_by_files(settings);
             history.change = if is_static { (TrashCause::NodeConfigChanged, now) } else { change };
             if is_static && settings.has_unagreed_rule {
                 state.unconfirmed = Some(now);
@@ -304,9 +304,9 @@ impl SettingsHistory {
             }
             is_stricter = true;
         }
-        let may_be_by_files =
-            if settings.earlier.is_some() { settings.before_files.is_some() } else { history.is_from_file };
-        if may_be_by_files && previous.laxest(current).retention() != current.retention() {
+        // The end of a compaction that has only just begun is the correction of a mistake.
+        previous.0[LAG] = history.earlier.0[LAG].and(previous.0[LAG]);
+        if RulesBeforeFiles::is_needed(previous, settings, history.is_from_file) {
             let rules = RulesBeforeFiles::new(previous, state.before_files.get(&topic));
             state.before_files.insert(topic, rules);
             state.is_dirty = true;

@@ -422,6 +422,25 @@ fn a_file_that_loses_a_line_at_the_upgrade_from_0_4_keeps_the_records_for_one_pe
     }
 }
 
+#[test]
+fn a_policy_from_the_file_is_blamed_at_the_upgrade_although_the_topic_has_its_own_retention() {
+    for rules in ["-1,-1,0,86400000", "5000,-1,-1,-1"] {
+        run(async {
+            let disk = disk_of_0_4(&one_record(0, Codec::None), rules);
+            let mut harness = Harness::open_configured(&disk, "log.cleanup.policy=compact,delete").await;
+            let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
+            let config =
+                ConfigRecord { resource_type: 2, resource_name, name, value: Some("5000".to_owned()) };
+            harness.apply_records(vec![topic(TOPIC, "t"), config.into(), partition(TOPIC, 0, &[1], 1)]).await;
+            let plane = &harness.data.plane;
+            let change = plane.trash.observe(TOPIC, &plane.partitions()[0].peek().settings);
+            let reason = change.compaction.or(change.retention.map(|it| it.1)).expect("a change");
+            assert!(SettingsHistory::blames_file(reason.cause, &reason.detail), "{rules}: {reason:?}");
+            assert_eq!(change.by_files.is_some(), rules.starts_with("-1"));
+        });
+    }
+}
+
 fn one_record(offset: i64, codec: Codec) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Offset::new(offset), LeaderEpoch::new(0)).codec(codec, None);
     builder.push(&NewRecord { value: Some(b"v"), ..NewRecord::default() });

@@ -38,12 +38,58 @@ impl FileChange {
         let own = own.map_or(current, |it| it.unconfirmed(settings));
         let recorded = settings.before_files.as_ref().map_or(current, |it| Rules(it.deletion_limits()));
         let limits = current.laxest(own).laxest(recorded).retention();
-        let has_ended_compaction = own.0[LAG].is_some() && !settings.topic.cleanup.compact;
+        let has_ended_compaction = own.has_lost_compaction(settings);
         (limits != current.retention()).then_some(Self { limits, has_ended_compaction })
     }
 }
 
+impl Rules {
+    /// Whether the config files may have made one of these rules stricter, rather than a command while the broker was down.
+    pub(super) fn is_tightened_by_files(self, settings: &TopicSettings) -> bool {
+        let (current, is_policy_from_files) = (Self::of(settings), !settings.is_policy_dynamic());
+        let laxest = self.laxest(current);
+        let mut stricter = (0..self.0.len()).filter(|&index| laxest.0[index] != current.0[index]);
+        stricter.any(|index| {
+            let kind = DeletionKind::ALL[index];
+            let is_limit_from_files = !settings.is_limit_dynamic(kind);
+            match self.0[index] {
+                None if !kind.is_retention() || self.has_lost_compaction(settings) => is_policy_from_files,
+                None if self.only_compacts() => is_policy_from_files || is_limit_from_files,
+                _ => is_limit_from_files,
+            }
+        })
+    }
+
+    fn has_lost_compaction(self, settings: &TopicSettings) -> bool {
+        self.0[LAG].is_some() && !settings.topic.cleanup.compact
+    }
+
+    /// Whether the policy may be `compact` alone, so that a limit of the topic has no effect.
+    fn only_compacts(self) -> bool {
+        self.0[LAG].is_some() && self.retention() == RetentionLimits::default()
+    }
+
+    /// Whether these retention limits keep all that the `other` ones do.
+    fn keeps_as_much(self, other: Self) -> bool {
+        self.laxest(other).retention() == self.retention()
+    }
+}
+
 impl RulesBeforeFiles {
+    /// Whether the files may have replaced the `previous` rules, and the metadata does not show all of that.
+    pub fn is_needed(previous: Rules, settings: &TopicSettings, is_startup: bool) -> bool {
+        if Rules::of(settings).keeps_as_much(previous) {
+            return false;
+        }
+        match &settings.before_files {
+            Some(recorded) => {
+                previous.has_lost_compaction(settings)
+                    && Rules(recorded.deletion_limits()).keeps_as_much(previous)
+            }
+            None => is_startup && settings.earlier.is_none(),
+        }
+    }
+
     /// Notes a change from `rules`, in addition to an `earlier` one.
     pub fn new(rules: Rules, earlier: Option<&Self>) -> Self {
         Self { rules: earlier.map_or(rules, |it| it.merged(rules)), since: None }
@@ -59,8 +105,11 @@ impl RulesBeforeFiles {
     /// Returns the earlier rules, except for those that a dynamic config has replaced.
     fn unconfirmed(&self, settings: &TopicSettings) -> Rules {
         let (mut rules, current) = (self.rules, Rules::of(settings));
-        if rules.0[LAG].is_some() && !settings.topic.cleanup.compact {
+        if rules.has_lost_compaction(settings) {
             return if settings.is_policy_dynamic() { current } else { rules };
+        }
+        if rules.only_compacts() && !settings.is_policy_dynamic() {
+            return rules;
         }
         for (index, kind) in [(AGE, DeletionKind::Age), (SIZE, DeletionKind::Size)] {
             if settings.is_limit_dynamic(kind) {
