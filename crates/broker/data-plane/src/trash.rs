@@ -17,7 +17,7 @@ use model::{DirectoryId, Millis, Timestamp, TopicId, TopicPartition};
 
 use crate::options::DataPlaneOptions;
 use crate::settings::TopicSettings;
-pub use crate::trash::history::{FileChange, PeerComparison, SettingsChange, SettingsHistory};
+pub use crate::trash::history::{PeerComparison, SettingsChange, SettingsHistory};
 
 /// Identifies a verification that takes several requests.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -345,3 +345,30 @@ fn static_retention_ms(broker: &Configs) -> Option<i64> {
 fn scale(amount: u64, part: u64, whole: u64) -> u64 {
     u64::try_from((u128::from(amount) * u128::from(part)).div_ceil(whole.max(1).into())).unwrap_or(u64::MAX)
 }
+
+#[cfg(test)]
+mod tests {
+    use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
+
+    use super::{ConfigTarget, new_limits};
+
+    #[test]
+    fn a_command_that_sets_the_value_of_the_files_counts_what_may_wait_for_them() {
+        let cases = [
+            (4, "retention.ms", "5000", Some(5_000)),
+            (4, "cleanup.policy", "delete", Some(5_000)),
+            (4, "retention.ms", "6000", None),
+            (1, "retention.ms", "5000", None),
+        ];
+        for (source, key, new, expected) in cases {
+            let current = [("cleanup.policy", "delete"), ("retention.ms", "5000"), ("retention.bytes", "-1")];
+            let configs = current.map(|(name, value)| {
+                let config = DescribeConfigsResourceResult::default().with_config_source(source);
+                config.with_name(name.into()).with_value(Some(value.into()))
+            });
+            let changes = [(key.to_owned(), Some(new.to_owned()))];
+            let limits = new_limits(&configs.to_vec(), None, ConfigTarget::Topic("t"), &changes);
+            assert_eq!(limits.expect("all values are known").age_ms, expected, "{source} {key}={new}");
+        }
+    }
+}

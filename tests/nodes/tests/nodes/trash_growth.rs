@@ -370,6 +370,23 @@ fn a_lost_compaction_is_reported_before_any_record_is_due() {
 }
 
 #[test]
+fn a_plain_topic_waits_beside_one_whose_compaction_the_same_file_has_ended() {
+    run(async {
+        let mut cluster = start_with_table("log.cleanup.policy=compact\n").await;
+        let client = cluster.client(1).await;
+        create_on(&client, "audit", &[1], &[SMALL[0], ("cleanup.policy", "delete")]).await;
+        wait_for_isr(&client, "audit", "1 [1]").await;
+        write(&client, "audit", 0..5).await;
+        let client = restart_with(&mut cluster, "log.retention.ms=2000\n").await;
+        assert_eq!(offset_at(&client, "audit", EARLIEST).await, 0);
+        configure(&client, 2, "table", "cleanup.policy", "compact").await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(offset_at(&client, "audit", EARLIEST).await, 5);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn nothing_waits_after_a_file_is_corrected_to_no_compaction() {
     const LIMIT: &str = "log.retention.bytes=4000\n";
     run(async {

@@ -10,7 +10,6 @@ use removal::Retention;
 
 use crate::partitions::partition::{Partition, PartitionState};
 use crate::partitions::plane::PlaneState;
-use crate::trash::FileChange;
 
 /// The use of each directory at the start of a retention check.
 pub struct RetentionWaits {
@@ -18,27 +17,25 @@ pub struct RetentionWaits {
     sizes: Vec<u64>,
     /// Whether its trash has records that can be evicted.
     has_trash: Vec<bool>,
+    /// Whether the config files have ended the compaction of any of its logs.
+    has_lost_compaction: Vec<bool>,
 }
 
 impl RetentionWaits {
     /// Measures the logs of `partitions`. Call it without a partition lock.
     pub fn measure(plane: &PlaneState, partitions: impl Iterator<Item = Arc<Partition>>) -> Self {
         let mut sizes = vec![0; plane.dirs.all.len()];
+        let mut has_lost_compaction = vec![false; plane.dirs.all.len()];
         for partition in partitions {
             let state = partition.peek();
             if let Some(log) = &state.log {
                 sizes[state.dir] += log.size_bytes();
+                let change = plane.trash.history.file_change(partition.key.0, &state.settings);
+                has_lost_compaction[state.dir] |= change.is_some_and(|it| it.has_ended_compaction);
             }
         }
-        Self {
-            sizes,
-            has_trash: plane
-                .trash
-                .dirs
-                .iter()
-                .map(|it| it.has(|entry| !entry.is_held && entry.bytes > 0))
-                .collect(),
-        }
+        let has_trash = plane.trash.dirs.iter().map(|it| it.has(|entry| !entry.is_held && entry.bytes > 0));
+        Self { sizes, has_trash: has_trash.collect(), has_lost_compaction }
     }
 
     /// Sets the waits of a replica's `retention`. Returns whether the files have ended the topic's compaction.
@@ -49,27 +46,21 @@ impl RetentionWaits {
         state: &PartitionState,
         retention: &mut Retention,
     ) -> bool {
-        let change = plane.trash.observe(partition.key.0, &state.settings).by_files;
+        let change = plane.trash.history.file_change(partition.key.0, &state.settings);
         retention.file_wait =
-            change.filter(|it| self.awaits_files(plane, partition, state, it)).map(|it| it.limits);
+            change.filter(|_| self.awaits_files(plane, partition, state)).map(|it| it.limits);
         if self.awaits_clock(plane, partition, state) {
             retention.clock_wait = Some(plane.options.clock.lead_for(retention.longest_age()));
         }
         change.is_some_and(|it| it.has_ended_compaction)
     }
 
-    fn awaits_files(
-        &self,
-        plane: &PlaneState,
-        partition: &Partition,
-        state: &PartitionState,
-        change: &FileChange,
-    ) -> bool {
-        // The same change makes busy logs fill the disk, so the live keys of quiet ones must not give way to them.
-        if change.has_ended_compaction {
+    fn awaits_files(&self, plane: &PlaneState, partition: &Partition, state: &PartitionState) -> bool {
+        let dir = state.dir;
+        // The same change makes busy logs fill the disk, so the records of the others must not give way to them.
+        if plane.dirs.on_file_system_of(dir).any(|it| self.has_lost_compaction[it]) {
             return true;
         }
-        let dir = state.dir;
         // An operator may have made the change to free space.
         let needs_space = plane.dirs.space.is_short(dir)
             || (plane.dirs.space.spare_bytes(dir) == 0

@@ -41,8 +41,7 @@ use removal::{Detail, DetailFlag, Protection};
 
 use crate::settings::TopicSettings;
 pub use crate::trash::history::basis::PeerComparison;
-pub use crate::trash::history::file_change::FileChange;
-use crate::trash::history::file_change::RulesBeforeFiles;
+use crate::trash::history::file_change::{FileChange, RulesBeforeFiles};
 
 const FILE_NAME: &str = "kastle-deletion-settings";
 const UNCONFIRMED_LINE: &str = "unconfirmed\n";
@@ -91,8 +90,6 @@ pub struct SettingsChange {
     pub compaction: Option<Reason>,
     /// See [`removal::Retention::is_unconfirmed`].
     pub is_unconfirmed: bool,
-    /// The part of the change in retention that only config files have made.
-    pub by_files: Option<FileChange>,
 }
 
 /// The recent settings of all topics in the cluster.
@@ -267,7 +264,7 @@ impl SettingsHistory {
         }
     }
 
-    pub(crate) fn observe(&self, topic: TopicId, settings: &TopicSettings) -> SettingsChange {
+    pub(super) fn observe(&self, topic: TopicId, settings: &TopicSettings) -> SettingsChange {
         let (current, now, mut state) = (Rules::of(settings), self.clock.now(), self.lock());
         let known = state.topics.get(&topic).copied();
         let change = (TrashCause::RetentionChanged, now);
@@ -353,8 +350,12 @@ impl SettingsHistory {
                 .then(|| (limits, reason())),
             compaction: (earlier.0[2..] != current.0[2..]).then(compaction).or(unconfirmed_compaction),
             is_unconfirmed,
-            by_files,
         }
+    }
+
+    /// Returns the recent change of a topic's retention that only config files have made.
+    pub fn file_change(&self, topic: TopicId, settings: &TopicSettings) -> Option<FileChange> {
+        FileChange::of(settings, self.lock().before_files.get(&topic))
     }
 
     /// Returns the protection of a partition by the past changes that this broker has seen.

@@ -415,7 +415,7 @@ fn a_file_that_loses_a_line_at_the_upgrade_from_0_4_keeps_the_records_for_one_pe
             let settings = plane.partitions()[0].peek().settings.clone();
             let waits = [23, 24].map(|hours| {
                 history.expire(day, image, after(hours));
-                history.observe(TOPIC, &settings).by_files.is_some()
+                history.file_change(TOPIC, &settings).is_some()
             });
             assert_eq!(waits, [own_policy != "delete", false], "{rules} {own_policy}");
         });
@@ -433,10 +433,11 @@ fn a_policy_from_the_file_is_blamed_at_the_upgrade_although_the_topic_has_its_ow
                 ConfigRecord { resource_type: 2, resource_name, name, value: Some("5000".to_owned()) };
             harness.apply_records(vec![topic(TOPIC, "t"), config.into(), partition(TOPIC, 0, &[1], 1)]).await;
             let plane = &harness.data.plane;
-            let change = plane.trash.observe(TOPIC, &plane.partitions()[0].peek().settings);
-            let reason = change.compaction.or(change.retention.map(|it| it.1)).expect("a change");
+            let settings = plane.partitions()[0].peek().settings.clone();
+            let change = plane.trash.observe(TOPIC, &settings);
+            let reason = change.retention.map(|it| it.1).or(change.compaction).expect("a change");
             assert!(SettingsHistory::blames_file(reason.cause, &reason.detail), "{rules}: {reason:?}");
-            assert_eq!(change.by_files.is_some(), rules.starts_with("-1"));
+            assert_eq!(plane.trash.history.file_change(TOPIC, &settings).is_some(), rules.starts_with("-1"));
         });
     }
 }
