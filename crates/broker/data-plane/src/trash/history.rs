@@ -282,6 +282,8 @@ impl SettingsHistory {
         }
         history.follows_source = follows_source;
         let mut is_stricter = history.current.laxest(current) != current;
+        let laxest = state.past.get(&topic).map_or(history.earlier, |it| it.rules.laxest(history.earlier));
+        let are_changes_dynamic = history.current.differs_only_where_dynamic(laxest, settings);
         if is_stricter {
             let is_static = history.is_from_file && history.current.is_tightened_by_files(settings);
             history.change = if is_static { (TrashCause::NodeConfigChanged, now) } else { change };
@@ -331,7 +333,7 @@ impl SettingsHistory {
             && (settings.earlier.is_some() || !settings.is_compaction_dynamic() || is_lag_by_file);
         if is_stricter && is_by_file {
             state.unreported.insert(topic);
-        } else if is_stricter {
+        } else if is_stricter && are_changes_dynamic {
             state.unreported.remove(&topic);
         }
         let compaction = || {

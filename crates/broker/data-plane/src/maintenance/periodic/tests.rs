@@ -442,6 +442,30 @@ fn a_policy_from_the_file_is_blamed_at_the_upgrade_although_the_topic_has_its_ow
     }
 }
 
+#[test]
+fn only_a_command_for_the_same_limit_ends_the_report_of_a_past_change_of_the_file() {
+    for (key, is_reported) in [("retention.bytes", true), ("retention.ms", false)] {
+        run(async {
+            let disk = disk_of_0_4(&one_record(0, Codec::None), "-1,-1,-1,-1");
+            let mut harness = Harness::open(&disk, false).await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
+            let plane = harness.data.plane.clone();
+            let history = &plane.trash.history;
+            history.expire(
+                Duration::ZERO,
+                &plane.options.published.get().image,
+                plane.options.clock.agreed(),
+            );
+            let (resource_name, name, value) = ("t".to_owned(), key.to_owned(), Some("100000000".to_owned()));
+            harness
+                .apply_records(vec![ConfigRecord { resource_type: 2, resource_name, name, value }.into()])
+                .await;
+            let protection = history.protection(TOPIC, plane.partitions()[0].key.1).expect("a past change");
+            assert_eq!(protection.is_reported, is_reported, "{key}");
+        });
+    }
+}
+
 fn one_record(offset: i64, codec: Codec) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Offset::new(offset), LeaderEpoch::new(0)).codec(codec, None);
     builder.push(&NewRecord { value: Some(b"v"), ..NewRecord::default() });
