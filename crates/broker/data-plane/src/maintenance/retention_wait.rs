@@ -58,7 +58,9 @@ impl RetentionWaits {
     fn awaits_files(&self, plane: &PlaneState, partition: &Partition, state: &PartitionState) -> bool {
         let dir = state.dir;
         // The same change makes busy logs fill the disk, so the records of the others must not give way to them.
-        if plane.dirs.on_file_system_of(dir).any(|it| self.has_lost_compaction[it]) {
+        if plane.dirs.on_file_system_of(dir).any(|it| self.has_lost_compaction[it])
+            && plane.trash.history.has_seen_laxer_retention(partition.key.0)
+        {
             return true;
         }
         // An operator may have made the change to free space.

@@ -360,6 +360,11 @@ impl SettingsHistory {
         FileChange::of(settings, self.lock().before_files.get(&topic))
     }
 
+    /// Whether this broker has recently seen the topic with a laxer retention. A new topic has only the earlier defaults.
+    pub fn has_seen_laxer_retention(&self, topic: TopicId) -> bool {
+        self.lock().topics.get(&topic).is_some_and(|it| it.earlier.retention() != it.current.retention())
+    }
+
     /// Returns the protection of a partition by the past changes that this broker has seen.
     pub fn protection(&self, topic: TopicId, index: PartitionIndex) -> Option<Protection> {
         let state = self.lock();
