@@ -25,6 +25,10 @@ impl Log {
     pub fn restore_start(&mut self, start: Offset) -> Result<(), LogError> {
         self.prepare_write()?;
         self.abandon_swap()?;
+        // The restore also puts remote segments before the log, so those are no longer of another history.
+        if self.config.is_tiered {
+            self.note_tiering();
+        }
         if start >= self.start_offset {
             // An earlier attempt may have ended after it linked the segments.
             return self.restore_unknown_transactions();

@@ -158,6 +158,16 @@ fn with_power_losses(before: &MemDisk, act: impl Fn(&MemDisk) -> Option<()>, che
 }
 
 #[test]
+fn a_restore_of_remote_segments_makes_the_start_a_tiered_one() {
+    let (mut log, _trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
+    log.advance_start_offset(Offset::new(4), &erase()).expect("no fault");
+    log.set_config(crate::LogConfig { is_tiered: true, ..log.config.clone() });
+    assert!(log.has_untiered_start());
+    log.restore_start(Offset::new(4)).expect("no fault");
+    assert!(!log.has_untiered_start());
+}
+
+#[test]
 fn records_below_the_start_offset_return_in_place_after_a_power_loss_at_every_step() {
     for start in [1, 4, 5, 6] {
         let delete = |disk: &MemDisk| {
