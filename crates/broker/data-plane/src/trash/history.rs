@@ -415,6 +415,10 @@ impl SettingsHistory {
             state.topics.insert(restored, *history);
             let before_files = state.before_files.get(&deleted).copied();
             state.before_files.extend(before_files.map(|it| (restored, it)));
+            let past = state.past.get(&deleted).cloned();
+            state.past.extend(past.map(|it| (restored, it)));
+            let is_unreported = state.unreported.contains(&deleted);
+            state.unreported.extend(is_unreported.then_some(restored));
             state.is_dirty = true;
         }
     }

@@ -460,8 +460,12 @@ fn only_a_command_for_the_same_limit_ends_the_report_of_a_past_change_of_the_fil
             harness
                 .apply_records(vec![ConfigRecord { resource_type: 2, resource_name, name, value }.into()])
                 .await;
-            let protection = history.protection(TOPIC, plane.partitions()[0].key.1).expect("a past change");
-            assert_eq!(protection.is_reported, is_reported, "{key}");
+            let restored = TopicId::from_u128(99);
+            history.inherit(TOPIC, restored);
+            for id in [TOPIC, restored] {
+                let protection = history.protection(id, plane.partitions()[0].key.1).expect("a past change");
+                assert_eq!(protection.is_reported, is_reported, "{key}");
+            }
         });
     }
 }
