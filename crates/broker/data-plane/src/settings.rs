@@ -87,6 +87,8 @@ pub struct PastChange {
     end_epochs: Vec<i32>,
     limits: RetentionLimits,
     covers_compaction: bool,
+    /// Whether config files made any of the changes.
+    pub is_from_files: bool,
 }
 
 impl PastChange {
@@ -103,6 +105,7 @@ impl PastChange {
             end_epochs: past.end_epochs.clone(),
             limits: RetentionLimits { age: age.map(Duration::from_millis), bytes },
             covers_compaction: !current.deletion_limits().ends_with(&compaction),
+            is_from_files: past.is_from_files,
         }
     }
 

@@ -1,7 +1,9 @@
 //! Logs that grow again after a wrong clock, a config file or a mistyped default has expired their records.
 
+use std::path::Path;
 use std::time::Duration;
 
+use disk::Disk;
 use private_rpc::diagnosis::{TrashEntry, fault_kind};
 use private_rpc::operations::DescribeNode;
 use tokio::time::sleep;
@@ -382,6 +384,23 @@ fn a_plain_topic_waits_beside_one_whose_compaction_the_same_file_has_ended() {
         configure(&client, 2, "table", "cleanup.policy", "compact").await;
         sleep(Duration::from_secs(30)).await;
         assert_eq!(offset_at(&client, "audit", EARLIEST).await, 5);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_broker_without_a_history_reports_the_first_removal_by_a_past_change_of_the_files() {
+    const PERIOD: &str = "log.trash.retention.ms=100000\n";
+    run(async {
+        let mut cluster = start_with_table(PERIOD).await;
+        restart_with(&mut cluster, &format!("{PERIOD}log.retention.ms=300000\n")).await;
+        sleep(Duration::from_secs(150)).await;
+        cluster.stop(1).await;
+        cluster.disk(1).remove_file(Path::new("/data/kastle-deletion-settings")).expect("it exists");
+        cluster.boot(1).await;
+        sleep(Duration::from_secs(150)).await;
+        let entries = trash::entries(&cluster.client(1).await).await;
+        assert!(entries.iter().any(|it| it.cause == "node-config-changed"), "{entries:?}");
         cluster.stop_all().await;
     });
 }

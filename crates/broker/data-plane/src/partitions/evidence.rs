@@ -121,7 +121,8 @@ impl PlaneState {
         let restore = metadata.image.partition(topic, index).and_then(|it| it.restore());
         let of_restore = restore.map(|it| Protection::of_restore(LeaderEpoch::new(it.leader_epoch)));
         let recorded = settings.past.as_ref().and_then(|it| it.protection(index));
-        // The broker's own comes first, because only it can be reported.
+        let recorded =
+            recorded.map(|it| Protection { is_reported: self.trash.history.is_unreported(topic), ..it });
         self.trash.history.protection(topic, index).into_iter().chain(recorded).chain(of_restore).collect()
     }
 

@@ -15,7 +15,7 @@
 //! TOPIC_ID basis false,gzip:-1                                the configs on which the retention limits depend
 //! TOPIC_ID codec gzip                                         the codec of the newest batch before a recent upgrade from 0.4
 //! TOPIC_ID files -1,-1,0,86400000 1700000000000               the rules before a change of the config files, and its time
-//! TOPIC_ID unreported                                         a config file made the last change, and no entry shows it yet
+//! TOPIC_ID unreported                                         a config file made a change, and no entry shows it yet
 //! unconfirmed                                                 the config file is new, and no agreement confirms it
 //! ```
 
@@ -103,7 +103,7 @@ struct HistoryState {
     topics: BTreeMap<TopicId, TopicHistory>,
     past: BTreeMap<TopicId, PastRules>,
     before_files: BTreeMap<TopicId, RulesBeforeFiles>,
-    /// The topics whose last change is from a config file and has no trash entry yet. `doctor` reports the first one.
+    /// The topics in which a change of a config file has no trash entry yet. `doctor` reports the first one.
     unreported: BTreeSet<TopicId>,
     /// The time at which the config file was found to be new or changed, without agreed settings. That concerns all
     /// topics that use its values, including later ones.
@@ -259,8 +259,15 @@ impl SettingsHistory {
     /// whether its file deletes more than the others' do. After a migration, the deletion hold covers that.
     pub fn add_existing(&self, topic: TopicId, settings: &TopicSettings) {
         let (now, mut state) = (self.clock.now(), self.lock());
-        if settings.has_unagreed_rule && settings.hold.is_none() && !state.topics.contains_key(&topic) {
+        if state.topics.contains_key(&topic) {
+            return;
+        }
+        if settings.has_unagreed_rule && settings.hold.is_none() {
             state.unconfirmed = Some(now);
+        }
+        // The records may move here before any other broker has reported the change.
+        if settings.before_files.is_some() || settings.past.as_ref().is_some_and(|it| it.is_from_files) {
+            state.unreported.insert(topic);
         }
     }
 
@@ -282,8 +289,8 @@ impl SettingsHistory {
         }
         history.follows_source = follows_source;
         let mut is_stricter = history.current.laxest(current) != current;
-        let laxest = state.past.get(&topic).map_or(history.earlier, |it| it.rules.laxest(history.earlier));
-        let are_changes_dynamic = history.current.differs_only_where_dynamic(laxest, settings);
+        let is_compaction_from_new_file =
+            history.earlier.0[LAG].is_none() && history.change.0 == TrashCause::NodeConfigChanged;
         if is_stricter {
             let is_static = history.is_from_file && history.current.is_tightened_by_files(settings);
             history.change = if is_static { (TrashCause::NodeConfigChanged, now) } else { change };
@@ -303,8 +310,10 @@ impl SettingsHistory {
             }
             is_stricter = true;
         }
-        // The end of a compaction that has only just begun is the correction of a mistake.
-        previous.0[LAG] = history.earlier.0[LAG].and(previous.0[LAG]);
+        // The end of a compaction that a file has only just begun is the correction of a mistake.
+        if is_compaction_from_new_file {
+            previous.0[LAG] = None;
+        }
         if RulesBeforeFiles::is_needed(previous, settings, history.is_from_file) {
             let rules = RulesBeforeFiles::new(previous, state.before_files.get(&topic));
             state.before_files.insert(topic, rules);
@@ -318,13 +327,13 @@ impl SettingsHistory {
             state.unreported.extend((cause == TrashCause::NodeConfigChanged).then_some(topic));
             state.is_dirty = true;
         }
-        state.topics.insert(topic, history);
         let (earlier, cause) = match &settings.earlier {
             Some((recorded, cause)) => (history.earlier.laxest(Rules(recorded.deletion_limits())), *cause),
             None => (history.earlier, history.change.0),
         };
-        // The record of the files' change may have expired before its first removal.
-        let is_unreported = !is_stricter && state.unreported.contains(&topic);
+        // A command may have followed the files' change. Once that is past, its protection reports it.
+        let is_unreported =
+            !is_stricter && state.unreported.contains(&topic) && !state.past.contains_key(&topic);
         let cause = if is_unreported || by_files.is_some() { TrashCause::NodeConfigChanged } else { cause };
         // Without a record in the metadata, a command may have changed the topic while this broker was down.
         let is_lag_by_file =
@@ -332,10 +341,10 @@ impl SettingsHistory {
         let is_by_file = cause == TrashCause::NodeConfigChanged
             && (settings.earlier.is_some() || !settings.is_compaction_dynamic() || is_lag_by_file);
         if is_stricter && is_by_file {
+            history.change.0 = TrashCause::NodeConfigChanged;
             state.unreported.insert(topic);
-        } else if is_stricter && are_changes_dynamic {
-            state.unreported.remove(&topic);
         }
+        state.topics.insert(topic, history);
         let compaction = || {
             let (new, old) = (current.describe_compaction(), earlier.describe_compaction());
             let origin = if is_by_file { ", set by a config file" } else { "" };
@@ -373,6 +382,11 @@ impl SettingsHistory {
         let rules = past.rules.laxest(current);
         let protection = Protection::of_change(end_epoch, rules.retention(), rules.0[2..] != current.0[2..]);
         Some(Protection { end_offset, is_reported: state.unreported.contains(&topic), ..protection })
+    }
+
+    /// Whether no trash entry has reported a change of the config files in `topic` yet.
+    pub fn is_unreported(&self, topic: TopicId) -> bool {
+        self.lock().unreported.contains(&topic)
     }
 
     /// Ends the protection of a partition at the `end` of an in-sync log, unless it has an end offset.

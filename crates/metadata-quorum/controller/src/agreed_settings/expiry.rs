@@ -96,7 +96,8 @@ fn protect_existing_records(
     });
     let mut records: Vec<MetadataRecord> = new_epochs.map(MetadataRecord::from).collect();
     let end_epochs = topic.partitions().map(|(_, it)| it.leader_epoch.next().get()).collect();
-    records.push(EarlierSettings { values, end_epochs, ..change.clone() }.into());
+    let is_from_files = change.is_from_files || past.is_some_and(|it| it.is_from_files);
+    records.push(EarlierSettings { is_from_files, values, end_epochs, ..change.clone() }.into());
     records
 }
 

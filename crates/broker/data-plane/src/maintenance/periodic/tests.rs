@@ -443,8 +443,8 @@ fn a_policy_from_the_file_is_blamed_at_the_upgrade_although_the_topic_has_its_ow
 }
 
 #[test]
-fn only_a_command_for_the_same_limit_ends_the_report_of_a_past_change_of_the_file() {
-    for (key, is_reported) in [("retention.bytes", true), ("retention.ms", false)] {
+fn no_command_ends_the_report_of_a_past_change_of_the_file_or_is_blamed_on_it() {
+    for key in ["retention.bytes", "retention.ms"] {
         run(async {
             let disk = disk_of_0_4(&one_record(0, Codec::None), "-1,-1,-1,-1");
             let mut harness = Harness::open(&disk, false).await;
@@ -464,8 +464,27 @@ fn only_a_command_for_the_same_limit_ends_the_report_of_a_past_change_of_the_fil
             history.inherit(TOPIC, restored);
             for id in [TOPIC, restored] {
                 let protection = history.protection(id, plane.partitions()[0].key.1).expect("a past change");
-                assert_eq!(protection.is_reported, is_reported, "{key}");
+                assert!(protection.is_reported, "{key}");
             }
+            let change = plane.trash.observe(TOPIC, &plane.partitions()[0].peek().settings).retention;
+            assert_eq!(change.map(|(_, reason)| reason.cause), Some(TrashCause::RetentionChanged));
+        });
+    }
+}
+
+#[test]
+fn a_lost_compaction_waits_unless_a_file_had_only_just_begun_it() {
+    // The end of a deletion hold has the cause of a command.
+    for (cause, waits) in [("retention-changed", true), ("node-config-changed", false)] {
+        run(async {
+            let (disk, history) = (disk(), format!("{TOPIC} -1,-1,0,86400000 -1,-1,-1,-1 {cause}\n"));
+            write_atomically(&disk, Path::new("/a/kastle-deletion-settings"), history.as_bytes())
+                .expect("no fault");
+            let mut harness = Harness::open(&disk, false).await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
+            let plane = &harness.data.plane;
+            let change = plane.trash.history.file_change(TOPIC, &plane.partitions()[0].peek().settings);
+            assert_eq!(change.is_some_and(|it| it.has_ended_compaction), waits);
         });
     }
 }

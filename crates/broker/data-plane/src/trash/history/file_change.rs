@@ -60,13 +60,6 @@ impl Rules {
         })
     }
 
-    /// Whether a command has set every limit in which these rules differ from the `earlier` ones. A command for another limit
-    /// must not hide what the files remove.
-    pub(super) fn differs_only_where_dynamic(self, earlier: Self, settings: &TopicSettings) -> bool {
-        let mut changed = (0..self.0.len()).filter(|&index| self.0[index] != earlier.0[index]);
-        changed.all(|index| settings.is_limit_dynamic(DeletionKind::ALL[index]))
-    }
-
     fn has_lost_compaction(self, settings: &TopicSettings) -> bool {
         self.0[LAG].is_some() && !settings.topic.cleanup.compact
     }
