@@ -26,8 +26,9 @@ impl Log {
         self.prepare_write()?;
         self.abandon_swap()?;
         // The restore also puts remote segments before the log, so those are no longer of another history.
-        if self.config.is_tiered {
+        if self.config.is_tiered && self.has_untiered_start() {
             self.note_tiering();
+            self.store_manifest()?;
         }
         if start >= self.start_offset {
             // An earlier attempt may have ended after it linked the segments.

@@ -159,12 +159,15 @@ fn with_power_losses(before: &MemDisk, act: impl Fn(&MemDisk) -> Option<()>, che
 
 #[test]
 fn a_restore_of_remote_segments_makes_the_start_a_tiered_one() {
-    let (mut log, _trash) = open_at(&write_log(|_| ()), 0).expect("no fault");
+    let disk = write_log(|_| ());
+    let (mut log, _trash) = open_at(&disk, 0).expect("no fault");
     log.advance_start_offset(Offset::new(4), &erase()).expect("no fault");
+    log.store_manifest().expect("no fault");
     log.set_config(crate::LogConfig { is_tiered: true, ..log.config.clone() });
     assert!(log.has_untiered_start());
     log.restore_start(Offset::new(4)).expect("no fault");
-    assert!(!log.has_untiered_start());
+    let (killed, _trash) = open_at(&disk, 4).expect("no fault");
+    assert_eq!([log, killed].map(|it| it.has_untiered_start()), [false, false]);
 }
 
 #[test]
