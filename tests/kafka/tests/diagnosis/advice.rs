@@ -343,7 +343,7 @@ fn an_old_disk_that_hides_a_later_log_is_a_problem() -> Result<()> {
 }
 
 #[test]
-fn records_behind_a_corrupt_batch_are_set_aside_after_a_kill() -> Result<()> {
+fn records_behind_a_corrupt_batch_are_set_aside_after_a_power_loss() -> Result<()> {
     let mut operator = Operator::start(1, steady_cluster())?;
     operator.run("topics create orders")?;
     operator.produce("orders", 1)?;
@@ -352,6 +352,9 @@ fn records_behind_a_corrupt_batch_are_set_aside_after_a_kill() -> Result<()> {
     operator.corrupt(1, "orders-0")?;
     let data = operator.cluster.data_dir(1);
     let segment = fs::read(data.join("orders-0").join(SEGMENT))?;
+    let (marker, boot_id) =
+        (data.join(".kastle_running"), fs::read_to_string("/proc/sys/kernel/random/boot_id")?);
+    fs::write(&marker, fs::read_to_string(&marker)?.replace(boot_id.trim(), "an-earlier-boot"))?;
     operator.cluster.spawn_all()?;
     let fix = operator.await_fix("records-set-aside", "orders-0")?;
     let damaged = &find(&data, "damaged")?[0];
