@@ -391,18 +391,25 @@ fn a_plain_topic_waits_beside_one_whose_compaction_the_same_file_has_ended() {
 #[test]
 fn a_broker_without_a_history_reports_the_first_removal_by_a_past_change_of_the_files() {
     const PERIOD: &str = "log.trash.retention.ms=100000\n";
-    run(async {
-        let mut cluster = start_with_table(PERIOD).await;
-        restart_with(&mut cluster, &format!("{PERIOD}log.retention.ms=300000\n")).await;
-        sleep(Duration::from_secs(150)).await;
-        cluster.stop(1).await;
-        cluster.disk(1).remove_file(Path::new("/data/kastle-deletion-settings")).expect("it exists");
-        cluster.boot(1).await;
-        sleep(Duration::from_secs(150)).await;
-        let entries = trash::entries(&cluster.client(1).await).await;
-        assert!(entries.iter().any(|it| it.cause == "node-config-changed"), "{entries:?}");
-        cluster.stop_all().await;
-    });
+    for cause in ["node-config-changed", "retention-changed"] {
+        run(async {
+            let mut cluster = start_with_table(PERIOD).await;
+            restart_with(&mut cluster, &format!("{PERIOD}log.retention.ms=300000\n")).await;
+            sleep(Duration::from_secs(150)).await;
+            cluster.stop(1).await;
+            cluster.disk(1).remove_file(Path::new("/data/kastle-deletion-settings")).expect("it exists");
+            cluster.boot(1).await;
+            sleep(Duration::from_secs(90)).await;
+            let client = cluster.client(1).await;
+            if cause == "retention-changed" {
+                configure(&client, 2, "table", "retention.ms", "2000").await;
+            }
+            sleep(Duration::from_secs(60)).await;
+            let entries = trash::entries(&client).await;
+            assert!(!entries.is_empty() && entries.iter().all(|it| it.cause == cause), "{entries:?}");
+            cluster.stop_all().await;
+        });
+    }
 }
 
 #[test]

@@ -332,8 +332,8 @@ impl SettingsHistory {
             None => (history.earlier, history.change.0),
         };
         // A command may have followed the files' change. Once that is past, its protection reports it.
-        let is_unreported =
-            !is_stricter && state.unreported.contains(&topic) && !state.past.contains_key(&topic);
+        let is_past = state.past.contains_key(&topic) || settings.past.is_some();
+        let is_unreported = !is_stricter && !is_past && state.unreported.contains(&topic);
         let cause = if is_unreported || by_files.is_some() { TrashCause::NodeConfigChanged } else { cause };
         // Without a record in the metadata, a command may have changed the topic while this broker was down.
         let is_lag_by_file =
