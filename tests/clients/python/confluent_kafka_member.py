@@ -11,8 +11,8 @@ from confluent_kafka import Consumer, KafkaException, Producer
 from groups import REBALANCE_ERRORS
 from member import produce, run_member
 
-# src/rdkafka_member.rs explains the timeout.
-LATE_ERRORS = (*REBALANCE_ERRORS, "_TIMED_OUT")
+# src/rdkafka_member.rs explains the two others.
+LATE_ERRORS = (*REBALANCE_ERRORS, "_TIMED_OUT", "_ASSIGNMENT_LOST")
 CLASSIC = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 500}
 STYLES = {
     "eager": {**CLASSIC, "partition.assignment.strategy": "range"},

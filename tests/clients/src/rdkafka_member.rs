@@ -24,6 +24,7 @@ const POLL: Duration = Duration::from_millis(200);
 const FLUSH: Duration = Duration::from_secs(60);
 /// The errors of a commit that lost a race with a rebalance or a heartbeat. In the consumer protocol, librdkafka closes the
 /// connection if a heartbeat takes longer than its interval, and fails the other requests on it with a timeout.
+/// If all heartbeats of a session do, the member loses its assignment and joins again.
 const REBALANCE_ERRORS: &[Code] = &[
     Code::RebalanceInProgress,
     Code::IllegalGeneration,
@@ -32,6 +33,7 @@ const REBALANCE_ERRORS: &[Code] = &[
     Code::FencedMemberEpoch,
     Code::NoOffset,
     Code::OperationTimedOut,
+    Code::AssignmentLost,
 ];
 
 fn main() -> Result<()> {
