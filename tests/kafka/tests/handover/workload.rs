@@ -42,7 +42,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The clients that stay connected across all handovers.
 pub struct Workload {
     bootstrap: String,
-    admin: AdminClient<DefaultClientContext>,
     open: BaseProducer,
     members: Members,
 }
@@ -68,7 +67,7 @@ impl Workload {
         open.init_transactions(REQUEST_TIMEOUT)?;
         open.begin_transaction()?;
         let members = Members::join(client(bootstrap), port, COPIES)?;
-        Ok(Self { bootstrap: bootstrap.to_owned(), admin, open, members })
+        Ok(Self { bootstrap: bootstrap.to_owned(), open, members })
     }
 
     /// Adds to every kind of state. `round` makes the data of each round distinct.
@@ -125,15 +124,17 @@ impl Workload {
     }
 
     async fn delete(&self, round: usize) -> Result<()> {
+        // librdkafka fails DeleteRecords without a request if it has cached the partition while that had no leader.
+        let admin: AdminClient<DefaultClientContext> = client(&self.bootstrap).create()?;
         let mut before = TopicPartitionList::new();
         before.add_partition_offset(RECORDS, 0, Offset::Offset(log_start(round)))?;
-        let deleted = self.admin.delete_records(&before, &AdminOptions::new()).await?;
+        let deleted = admin.delete_records(&before, &AdminOptions::new()).await?;
         deleted.elements().iter().try_for_each(|partition| partition.error())?;
-        create(&self.admin, &[(TEMPORARY, &[])]).await?;
+        create(&admin, &[(TEMPORARY, &[])]).await?;
         let producer: BaseProducer = client(&self.bootstrap).create()?;
         send(&producer, TEMPORARY, [(None, "soon gone".to_owned())])?;
         producer.flush(REQUEST_TIMEOUT)?;
-        let deleted = self.admin.delete_topics(&[TEMPORARY], &AdminOptions::new()).await?;
+        let deleted = admin.delete_topics(&[TEMPORARY], &AdminOptions::new()).await?;
         ensure!(deleted.iter().all(Result::is_ok), "{deleted:?}");
         Ok(())
     }
