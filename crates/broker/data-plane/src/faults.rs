@@ -5,6 +5,7 @@
 
 mod remote;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -25,8 +26,8 @@ use crate::partitions::plane::PlaneState;
 const TIMESTAMP_AHEAD_MAX_MS: i64 = 60_000;
 const RETENTION_IN_DOUBT: &str = "records have expired only by a clock jump or a long downtime. They stay until they expire \
                                   without it, or the disk is nearly full";
-const RETENTION_POSTPONED: &str = "a change of the config files has ended the compaction or expired records. They stay for \
-                                   up to log.trash.retention.ms after it";
+const RETENTION_POSTPONED: &str =
+    "a change of the config files has expired records. They stay for up to log.trash.retention.ms after it";
 /// The number of damaged ranges that are reported for one replica.
 const RANGES_MAX: usize = 8;
 
@@ -61,6 +62,8 @@ pub enum FaultKind {
     RemovalWaiting,
     /// Compaction waits for disk space after a config change.
     CompactionPostponed,
+    /// The config files have recently made the topic's retention or compaction stricter.
+    StricterFiles,
     /// A stricter retention in the config files does not apply yet.
     RetentionPostponed,
     /// A reassignment, a copy or a move between log directories waits for this log.
@@ -151,6 +154,24 @@ impl DataPlane {
             all.push(ReplicaFault { partition, path, kind, error, resume_offset: None });
         }
         all
+    }
+
+    /// Returns one fault for each local topic whose retention or compaction the config files have recently made stricter,
+    /// whether or not any record is due. Without a trash, such a change would stay recent forever.
+    pub fn stricter_files(&self) -> Vec<ReplicaFault> {
+        if self.plane.trash.retention().is_zero() {
+            return Vec::new();
+        }
+        let mut partitions = self.plane.partitions();
+        let mut topics = BTreeSet::new();
+        partitions.retain(|it| topics.insert(it.key.0));
+        let faults = partitions.into_iter().filter_map(|it| {
+            let settings = it.peek().settings.clone();
+            let error = self.plane.trash.history.file_change(it.key.0, &settings)?.to_string();
+            let (partition, kind, path) = (it.name.clone(), FaultKind::StricterFiles, PathBuf::new());
+            Some(ReplicaFault { partition, path, kind, error, resume_offset: None })
+        });
+        faults.collect()
     }
 
     /// Returns the open transactions of the partitions that this broker leads. Those that delay the most records

@@ -175,11 +175,6 @@ impl TopicConfig {
 
     /// Returns the ways in which the topic deletes records. `self` is the result of `overrides` and `broker`.
     pub fn deletion_rules(&self, overrides: &Overrides, broker: &Layers<'_>) -> Vec<DeletionRule> {
-        let is_dynamic = |prefix: &str, key: &str| {
-            let synonym = format!("{prefix}{key}");
-            let source = broker.candidates(&[synonym.as_str()]).first().map(|(source, ..)| *source);
-            overrides.contains_key(key) || source.is_some_and(|it| it < Source::StaticBroker)
-        };
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let rule = |kind: DeletionKind| {
             let limit = match kind {
@@ -188,15 +183,12 @@ impl TopicConfig {
                 DeletionKind::Compaction => millis(self.compaction_lag_min),
                 DeletionKind::Tombstones => millis(self.tombstone_retention),
             };
-            let (applies, prefix) = match kind.is_retention() {
-                true => (self.cleanup.delete, "log."),
-                false => (self.cleanup.compact, "log.cleaner."),
-            };
+            let applies = if kind.is_retention() { self.cleanup.delete } else { self.cleanup.compact };
             applies.then(|| DeletionRule {
                 kind,
                 limit,
-                is_limit_dynamic: is_dynamic(prefix, kind.topic_key()),
-                is_policy_dynamic: is_dynamic("log.", "cleanup.policy"),
+                is_limit_dynamic: is_dynamic(kind.topic_key(), overrides, broker),
+                is_policy_dynamic: is_dynamic("cleanup.policy", overrides, broker),
             })
         };
         DeletionKind::ALL.into_iter().filter_map(rule).collect()
@@ -208,6 +200,12 @@ impl std::default::Default for TopicConfig {
     fn default() -> Self {
         Self::resolve(&Overrides::new(), &Layers::defaults())
     }
+}
+
+/// Whether a topic config or a dynamic broker config sets the topic key `name`.
+pub(crate) fn is_dynamic(name: &str, overrides: &Overrides, broker: &Layers<'_>) -> bool {
+    let value = table::find(Scope::Topic, name).and_then(|key| effective(key, overrides, broker));
+    value.is_some_and(|(_, source)| source < Source::StaticBroker)
 }
 
 /// Returns the effective value of a topic key with its source, if it has one.

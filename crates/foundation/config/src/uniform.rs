@@ -230,9 +230,7 @@ pub fn topic_values(overrides: &Overrides, layers: &Layers<'_>) -> Overrides {
 
 /// Whether a dynamic config sets the topic key to which an earlier value under `key` belongs.
 pub fn is_dynamic(key: &str, overrides: &Overrides, layers: &Layers<'_>) -> bool {
-    let key = table::find(Scope::Topic, retention_basis::topic_key(key));
-    key.and_then(|key| topic::effective(key, overrides, layers))
-        .is_some_and(|(_, source)| source < Source::StaticBroker)
+    topic::is_dynamic(retention_basis::topic_key(key), overrides, layers)
 }
 
 /// Like [`topic_values`], for the values under which a removal is routine: the laxest of the current ones, the topic's

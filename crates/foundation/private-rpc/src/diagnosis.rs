@@ -69,6 +69,8 @@ pub mod fault_kind {
     pub const GAP_UNDECIDED: i8 = 18;
     /// A stricter retention in the config files does not apply yet.
     pub const RETENTION_POSTPONED: i8 = 19;
+    /// The config files have recently made the topic's retention or compaction stricter. One partition stands for all.
+    pub const STRICTER_FILES: i8 = 20;
 }
 
 impl MirrorPartitionStatus {

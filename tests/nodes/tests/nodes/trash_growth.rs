@@ -69,6 +69,16 @@ async fn postponed(client: &Client) -> usize {
     faults.iter().filter(|it| it.kind == fault_kind::RETENTION_POSTPONED).count()
 }
 
+/// Returns the changes of the config files that a broker reports for `table`.
+async fn stricter_files(client: &Client) -> Vec<String> {
+    let facts = client.invoke(DescribeNode {}).await.expect("the facts");
+    let faults = facts.records.expect("it is a broker").faults.into_iter();
+    faults
+        .filter(|it| it.kind == fault_kind::STRICTER_FILES && it.topic == "table")
+        .map(|it| it.error)
+        .collect()
+}
+
 fn first_offset(entries: &[TrashEntry], topic: &str) -> Option<i64> {
     entries.iter().filter(|it| it.topic == topic).map(|it| it.start_offset).min()
 }
@@ -362,13 +372,50 @@ fn a_size_limit_waits_after_the_files_have_ended_the_compaction_until_a_command_
 }
 
 #[test]
-fn a_lost_compaction_is_reported_before_any_record_is_due() {
-    run(async {
-        let mut cluster = start_with_table("log.cleanup.policy=compact\n").await;
-        assert_eq!(postponed(&restart_with(&mut cluster, "").await).await, 1);
-        assert_eq!(postponed(&restart_with(&mut cluster, "log.cleanup.policy=compact\n").await).await, 0);
-        cluster.stop_all().await;
-    });
+fn a_stricter_file_is_reported_before_any_record_is_due_and_until_it_is_corrected() {
+    const COMPACT: &str = "log.cleanup.policy=compact\n";
+    const COMPACTION: &str = "min.compaction.lag.ms=0 delete.retention.ms=86400000";
+    for (before, after, expected) in [
+        ("log.retention.ms=-1\n", "", "retention.ms=604800000, before: unlimited retention".to_owned()),
+        (COMPACT, "", "retention.ms=604800000, before: compaction".to_owned()),
+        ("", COMPACT, format!("{COMPACTION}, before: no compaction")),
+    ] {
+        run(async {
+            let mut cluster = start_with_table(before).await;
+            let client = restart_with(&mut cluster, after).await;
+            configure(&client, 2, "table", "compression.type", "gzip").await;
+            assert_eq!(stricter_files(&client).await, [expected]);
+            let corrected = stricter_files(&restart_with(&mut cluster, before).await).await;
+            assert!(corrected.is_empty(), "{corrected:?}");
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
+fn the_report_of_a_stricter_file_ends_with_its_period_or_a_command_that_confirms_it() {
+    const PERIOD: &str = "log.trash.retention.ms=100000\n";
+    for (line, command) in [
+        ("log.retention.ms=900000", None),
+        ("log.retention.ms=900000", Some((2, "table", "retention.ms", "900000"))),
+        ("log.retention.ms=900000", Some((4, "", "log.retention.ms", "900000"))),
+        ("log.cleanup.policy=compact,delete", None),
+        ("log.cleanup.policy=compact,delete", Some((2, "table", "cleanup.policy", "compact,delete"))),
+    ] {
+        run(async {
+            let file = format!("{PERIOD}log.retention.bytes=900000\n");
+            let mut cluster = start_with_table(&file).await;
+            let client = restart_with(&mut cluster, &format!("{file}{line}\n")).await;
+            assert_eq!(stricter_files(&client).await.len(), 1, "{line}");
+            match command {
+                Some((kind, resource, key, value)) => configure(&client, kind, resource, key, value).await,
+                None => sleep(Duration::from_secs(100)).await,
+            }
+            sleep(Duration::from_secs(2)).await;
+            assert!(stricter_files(&client).await.is_empty(), "{line} {command:?}");
+            cluster.stop_all().await;
+        });
+    }
 }
 
 #[test]

@@ -320,7 +320,7 @@ fn apply_untiered_retention(
     if !applies || retention.limits == RetentionLimits::default() {
         return Ok(0);
     }
-    let has_lost_compaction = waits.apply(plane, partition, state, &mut retention);
+    waits.apply(plane, partition, state, &mut retention);
     let now = plane.options.clock.agreed().presumed;
     retention.uncounted_bytes = size_limit::uncounted_bytes(state, now)?;
     let committed = state.replica.high_watermark();
@@ -337,8 +337,7 @@ fn apply_untiered_retention(
     if let Some((wait, limits)) = wait.filter(|_| state.retention_plan.is_none()) {
         let now = plane.retention_evidence(key.0, state.dir, &retention).time.presumed;
         let is_due = log.start_after_retention(&limits, now, committed)? > log.start_offset();
-        // Live keys that become due after the wait would meet a disk that the same change has filled.
-        state.faults.retention_wait = (is_due || has_lost_compaction).then_some(wait);
+        state.faults.retention_wait = is_due.then_some(wait);
     }
     deleted
 }

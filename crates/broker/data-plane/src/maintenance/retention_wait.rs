@@ -38,21 +38,21 @@ impl RetentionWaits {
         Self { sizes, has_trash: has_trash.collect(), has_lost_compaction }
     }
 
-    /// Sets the waits of a replica's `retention`. Returns whether the files have ended the topic's compaction.
+    /// Sets the waits of a replica's `retention`.
     pub fn apply(
         &self,
         plane: &PlaneState,
         partition: &Partition,
         state: &PartitionState,
         retention: &mut Retention,
-    ) -> bool {
+    ) {
         let change = plane.trash.history.file_change(partition.key.0, &state.settings);
-        retention.file_wait =
-            change.filter(|_| self.awaits_files(plane, partition, state)).map(|it| it.limits);
+        retention.file_wait = change
+            .and_then(|it| it.earlier_retention())
+            .filter(|_| self.awaits_files(plane, partition, state));
         if self.awaits_clock(plane, partition, state) {
             retention.clock_wait = Some(plane.options.clock.lead_for(retention.longest_age()));
         }
-        change.is_some_and(|it| it.has_ended_compaction)
     }
 
     fn awaits_files(&self, plane: &PlaneState, partition: &Partition, state: &PartitionState) -> bool {

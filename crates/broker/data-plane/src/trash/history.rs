@@ -14,13 +14,14 @@
 //! TOPIC_ID 604800000,-1,-1,-1 3:500,1:-                       the past rules, and each partition's end epoch and offset
 //! TOPIC_ID basis false,gzip:-1                                the configs on which the retention limits depend
 //! TOPIC_ID codec gzip                                         the codec of the newest batch before a recent upgrade from 0.4
-//! TOPIC_ID files -1,-1,0,86400000 1700000000000               the rules before a change of the config files, and its time
+//! TOPIC_ID files -1,-1,-1,-1 false,gzip:-1 1700000000000      the rules and the basis before a change of the files, and its time
 //! TOPIC_ID unreported                                         a config file made a change, and no entry shows it yet
 //! unconfirmed                                                 the config file is new, and no agreement confirms it
 //! ```
 
 mod basis;
 mod file_change;
+mod rules;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -31,7 +32,6 @@ use config::retention_basis::RetentionBasis;
 use disk::{Disk, read_file, write_atomically};
 use locks::{Mutex, MutexGuard};
 use log::RetentionLimits;
-use log::deletion_hold::DeletionKind;
 use log::trash::Reason;
 use metadata::Image;
 use model::{AgreedTime, LeaderEpoch, Millis, Offset, PartitionIndex, TopicId, TrashCause, is_planted};
@@ -41,7 +41,8 @@ use removal::{Detail, DetailFlag, Protection};
 
 use crate::settings::TopicSettings;
 pub use crate::trash::history::basis::PeerComparison;
-use crate::trash::history::file_change::{FileChange, RulesBeforeFiles};
+use crate::trash::history::file_change::{FileChange, SettingsBeforeFiles};
+use crate::trash::history::rules::Rules;
 
 const FILE_NAME: &str = "kastle-deletion-settings";
 const UNCONFIRMED_LINE: &str = "unconfirmed\n";
@@ -49,14 +50,6 @@ const UNREPORTED_SUFFIX: &str = " unreported";
 const BASIS_INFIX: &str = " basis ";
 const CODEC_INFIX: &str = " codec ";
 const FILE_BYTES_MAX: u64 = 256 << 20;
-/// The indexes of the retention limits and of the compaction lag in [`Rules`].
-const AGE: usize = 0;
-const SIZE: usize = 1;
-const LAG: usize = 2;
-
-/// The limit of each [`DeletionKind`], or `None` if that kind deletes nothing. A higher limit deletes less.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Rules([Option<u64>; 4]);
 
 /// The recent settings of one topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +95,7 @@ pub struct SettingsHistory {
 struct HistoryState {
     topics: BTreeMap<TopicId, TopicHistory>,
     past: BTreeMap<TopicId, PastRules>,
-    before_files: BTreeMap<TopicId, RulesBeforeFiles>,
+    before_files: BTreeMap<TopicId, SettingsBeforeFiles>,
     /// The topics in which a change of a config file has no trash entry yet. `doctor` reports the first one.
     unreported: BTreeSet<TopicId>,
     /// The time at which the config file was found to be new or changed, without agreed settings. That concerns all
@@ -117,47 +110,76 @@ struct HistoryState {
     is_dirty: bool,
 }
 
-impl Rules {
-    /// Returns the rules in effect, without those that a deletion hold suspends.
-    fn of(settings: &TopicSettings) -> Self {
-        use DeletionKind::{Age, Compaction, Size};
-        let (limits, held_by) = (settings.topic.deletion_limits(), [Age, Size, Compaction, Compaction]);
-        Self(std::array::from_fn(|kind| limits[kind].filter(|_| !settings.holds(held_by[kind]))))
-    }
-
-    fn laxest(self, other: Self) -> Self {
-        Self(std::array::from_fn(|kind| self.0[kind].zip(other.0[kind]).map(|(one, other)| one.max(other))))
-    }
-
-    fn retention(self) -> RetentionLimits {
-        let [age, bytes, ..] = self.0;
-        RetentionLimits { age: age.map(Duration::from_millis), bytes }
-    }
-
-    fn describe_compaction(self) -> String {
-        let rules = DeletionKind::ALL.into_iter().zip(self.0).filter(|(kind, _)| !kind.is_retention());
-        let limits: Vec<String> =
-            rules.filter_map(|(kind, it)| Some(format!("{}={}", kind.topic_key(), it?))).collect();
-        if limits.is_empty() { "no compaction".to_owned() } else { limits.join(" ") }
-    }
-
-    fn encode(self) -> String {
-        self.0.map(|it| it.map_or_else(|| "-1".to_owned(), |limit| limit.to_string())).join(",")
-    }
-
-    fn decode(text: &str) -> Option<Self> {
-        text.split(',').map(|it| it.parse().ok()).collect::<Vec<_>>().try_into().ok().map(Self)
+impl TopicHistory {
+    fn new(settings: &TopicSettings, now: Millis) -> Self {
+        let (current, change) = (Rules::of(settings), (TrashCause::RetentionChanged, now));
+        let follows_source = settings.follows_source_start();
+        Self { current, earlier: current, change, is_from_file: false, follows_source }
     }
 }
 
 impl HistoryState {
-    /// Stores the basis of a topic, and returns the [limits that it tightens](RetentionBasis::tightened_limits).
-    fn replace_basis(&mut self, topic: TopicId, basis: &RetentionBasis) -> [bool; 2] {
-        if self.bases.get(&topic) == Some(basis) {
-            return [false; 2];
+    /// Stores the basis of a topic, and returns the previous one.
+    fn replace_basis(&mut self, topic: TopicId, basis: &RetentionBasis) -> RetentionBasis {
+        let previous = self.bases.insert(topic, basis.clone());
+        self.is_dirty |= previous.as_ref() != Some(basis);
+        previous.unwrap_or_else(|| basis.clone())
+    }
+
+    /// Adds the current `settings` of a topic to its history. Returns whether they are stricter than the previous ones.
+    fn note_settings(&mut self, topic: TopicId, settings: &TopicSettings, now: Millis) -> bool {
+        let (current, known) = (Rules::of(settings), self.topics.get(&topic).copied());
+        self.is_dirty |= known.is_none_or(|it| it.current != current);
+        let mut history = known.unwrap_or_else(|| TopicHistory::new(settings, now));
+        if history.follows_source && !settings.follows_source_start() {
+            history.earlier = history.earlier.lifted([true; 2]);
+            (history.change, self.is_dirty) = ((TrashCause::RetentionChanged, now), true);
         }
+        let basis = self.replace_basis(topic, &settings.basis);
+        let previous = history.current.lifted(history.current.new_limits(&basis, settings));
+        let is_stricter = !current.keep_as_much(previous);
+        if is_stricter {
+            let before = SettingsBeforeFiles::new(history.current, basis);
+            history.change = (self.note_change(topic, before, settings, history.is_from_file), now);
+            history.earlier = history.earlier.laxest(previous);
+            if history.is_from_file
+                && history.change.0 == TrashCause::NodeConfigChanged
+                && settings.has_unagreed_rule
+            {
+                self.unconfirmed = Some(now);
+            }
+        }
+        (history.current, history.earlier) = (current, history.earlier.laxest(current));
+        (history.is_from_file, history.follows_source) = (false, settings.follows_source_start());
+        if let Some(cause) = history.apply_peers(self.peer_compression, now) {
+            self.unreported.extend((cause == TrashCause::NodeConfigChanged).then_some(topic));
+            self.is_dirty = true;
+        }
+        self.topics.insert(topic, history);
+        is_stricter
+    }
+
+    /// Notes that `settings` are stricter than those `before`, and returns the cause.
+    fn note_change(
+        &mut self,
+        topic: TopicId,
+        before: SettingsBeforeFiles,
+        settings: &TopicSettings,
+        is_startup: bool,
+    ) -> TrashCause {
         self.is_dirty = true;
-        self.bases.insert(topic, basis.clone()).map(|it| it.tightened_limits(basis)).unwrap_or_default()
+        if before.is_needed(settings, is_startup) {
+            self.before_files.entry(topic).or_insert(before).renew();
+        }
+        if self.file_change(topic, settings).is_none() {
+            return TrashCause::RetentionChanged;
+        }
+        self.unreported.insert(topic);
+        TrashCause::NodeConfigChanged
+    }
+
+    fn file_change(&self, topic: TopicId, settings: &TopicSettings) -> Option<FileChange> {
+        FileChange::of(settings, self.before_files.get(&topic))
     }
 }
 
@@ -220,10 +242,11 @@ impl SettingsHistory {
         let unconfirmed = copies.iter().any(|text| text.ends_with(UNCONFIRMED_LINE)).then(|| clock.now());
         let (mut past, mut unreported) = (BTreeMap::new(), BTreeSet::<TopicId>::new());
         let (mut bases, mut earlier_codecs) = (BTreeMap::new(), BTreeMap::new());
-        let mut before_files: BTreeMap<TopicId, RulesBeforeFiles> = BTreeMap::new();
+        let mut before_files: BTreeMap<TopicId, SettingsBeforeFiles> = BTreeMap::new();
         for line in copies.iter().flat_map(|text| text.lines()) {
-            if let Some((id, rules)) = RulesBeforeFiles::decode(line) {
-                before_files.insert(id, before_files.get(&id).map_or(rules, |it| rules.with_copy(it)));
+            if let Some((id, rules)) = SettingsBeforeFiles::decode(line) {
+                let other = before_files.remove(&id).unwrap_or_else(|| rules.clone());
+                before_files.insert(id, rules.with_copy(&other));
             }
             if let Some((id, text)) = line.split_once(BASIS_INFIX)
                 && let Some((id, basis)) = id.parse::<TopicId>().ok().zip(RetentionBasis::parse(text))
@@ -272,61 +295,10 @@ impl SettingsHistory {
     }
 
     pub(super) fn observe(&self, topic: TopicId, settings: &TopicSettings) -> SettingsChange {
-        let (current, now, mut state) = (Rules::of(settings), self.clock.now(), self.lock());
-        let known = state.topics.get(&topic).copied();
-        let change = (TrashCause::RetentionChanged, now);
-        let follows_source = settings.follows_source_start();
-        let mut history = known.unwrap_or(TopicHistory {
-            current,
-            earlier: current,
-            change,
-            is_from_file: false,
-            follows_source,
-        });
-        if history.follows_source && !follows_source {
-            history.earlier.0[..2].fill(None);
-            (history.change, state.is_dirty) = (change, true);
-        }
-        history.follows_source = follows_source;
-        let mut is_stricter = history.current.laxest(current) != current;
-        let is_compaction_from_new_file =
-            history.earlier.0[LAG].is_none() && history.change.0 == TrashCause::NodeConfigChanged;
-        if is_stricter {
-            let is_static = history.is_from_file && history.current.is_tightened_by_files(settings);
-            history.change = if is_static { (TrashCause::NodeConfigChanged, now) } else { change };
-            if is_static && settings.has_unagreed_rule {
-                state.unconfirmed = Some(now);
-            }
-        }
-        let mut tightened = state.replace_basis(topic, &settings.basis);
-        // Release 0.4 stored no basis, but its rules show a compaction.
-        tightened[SIZE] |= history.current.0[LAG].is_some() && !settings.topic.cleanup.compact;
-        let mut previous = history.current;
-        for kind in (0..tightened.len()).filter(|&kind| tightened[kind] && current.0[kind].is_some()) {
-            (previous.0[kind], history.earlier.0[kind]) = (None, None);
-            if !is_stricter {
-                history.change =
-                    if history.is_from_file { (TrashCause::NodeConfigChanged, now) } else { change };
-            }
-            is_stricter = true;
-        }
-        // The end of a compaction that a file has only just begun is the correction of a mistake.
-        if is_compaction_from_new_file {
-            previous.0[LAG] = None;
-        }
-        if RulesBeforeFiles::is_needed(previous, settings, history.is_from_file) {
-            let rules = RulesBeforeFiles::new(previous, state.before_files.get(&topic));
-            state.before_files.insert(topic, rules);
-            state.is_dirty = true;
-        }
-        let by_files = FileChange::of(settings, state.before_files.get(&topic));
-        (history.current, history.earlier, history.is_from_file) =
-            (current, history.earlier.laxest(current), false);
-        state.is_dirty |= known.is_none_or(|it| it.current != current);
-        if let Some(cause) = history.apply_peers(state.peer_compression, now) {
-            state.unreported.extend((cause == TrashCause::NodeConfigChanged).then_some(topic));
-            state.is_dirty = true;
-        }
+        let (now, mut state) = (self.clock.now(), self.lock());
+        let is_stricter = state.note_settings(topic, settings, now);
+        let (history, by_files) = (state.topics[&topic], state.file_change(topic, settings));
+        let current = history.current;
         let (earlier, cause) = match &settings.earlier {
             Some((recorded, cause)) => (history.earlier.laxest(Rules(recorded.deletion_limits())), *cause),
             None => (history.earlier, history.change.0),
@@ -335,16 +307,9 @@ impl SettingsHistory {
         let is_past = state.past.contains_key(&topic) || settings.past.is_some();
         let is_unreported = !is_stricter && !is_past && state.unreported.contains(&topic);
         let cause = if is_unreported || by_files.is_some() { TrashCause::NodeConfigChanged } else { cause };
-        // Without a record in the metadata, a command may have changed the topic while this broker was down.
-        let is_lag_by_file =
-            earlier.0[LAG] > current.0[LAG] && !settings.is_limit_dynamic(DeletionKind::Compaction);
-        let is_by_file = cause == TrashCause::NodeConfigChanged
-            && (settings.earlier.is_some() || !settings.is_compaction_dynamic() || is_lag_by_file);
-        if is_stricter && is_by_file {
-            history.change.0 = TrashCause::NodeConfigChanged;
-            state.unreported.insert(topic);
-        }
-        state.topics.insert(topic, history);
+        let compacts_by_file = settings.topic.cleanup.compact && !settings.is_compaction_dynamic();
+        let is_by_file = by_files.is_some_and(|it| it.affects_compaction())
+            || (cause == TrashCause::NodeConfigChanged && compacts_by_file);
         let compaction = || {
             let (new, old) = (current.describe_compaction(), earlier.describe_compaction());
             let origin = if is_by_file { ", set by a config file" } else { "" };
@@ -354,19 +319,20 @@ impl SettingsHistory {
         let limits = earlier.retention();
         let reason = || Reason::new(cause, format!("before: {limits}")).with_limits(current.retention());
         let is_unconfirmed = settings.has_unagreed_rule && state.unconfirmed.is_some();
-        let compacts_by_file = settings.topic.cleanup.compact && !settings.is_compaction_dynamic();
         let unconfirmed_compaction = (is_unconfirmed && compacts_by_file).then(unconfirmed_reason);
         SettingsChange {
-            retention: (earlier.0[..2] != current.0[..2] && !is_planted!(ChangedRetentionIsRoutine))
+            retention: (limits != current.retention() && !is_planted!(ChangedRetentionIsRoutine))
                 .then(|| (limits, reason())),
-            compaction: (earlier.0[2..] != current.0[2..]).then(compaction).or(unconfirmed_compaction),
+            compaction: (earlier.compaction() != current.compaction())
+                .then(compaction)
+                .or(unconfirmed_compaction),
             is_unconfirmed,
         }
     }
 
-    /// Returns the recent change of a topic's retention that only config files have made.
+    /// Returns the recent change of a topic's retention or compaction that only config files have made.
     pub fn file_change(&self, topic: TopicId, settings: &TopicSettings) -> Option<FileChange> {
-        FileChange::of(settings, self.lock().before_files.get(&topic))
+        self.lock().file_change(topic, settings)
     }
 
     /// Whether this broker has recently seen the topic with a laxer retention. A new topic has only the earlier defaults.
@@ -380,7 +346,8 @@ impl SettingsHistory {
         let (past, current) = (state.past.get(&topic)?, state.topics.get(&topic)?.current);
         let (end_epoch, end_offset) = *past.ends.get(usize::try_from(index.get()).ok()?)?;
         let rules = past.rules.laxest(current);
-        let protection = Protection::of_change(end_epoch, rules.retention(), rules.0[2..] != current.0[2..]);
+        let protection =
+            Protection::of_change(end_epoch, rules.retention(), rules.compaction() != current.compaction());
         Some(Protection { end_offset, is_reported: state.unreported.contains(&topic), ..protection })
     }
 
@@ -418,8 +385,7 @@ impl SettingsHistory {
 
     /// Returns the last observed retention limits of a topic. Takes no partition lock.
     pub(super) fn limits(&self, topic: TopicId) -> Option<RetentionLimits> {
-        let [age, bytes, ..] = self.lock().topics.get(&topic)?.current.0;
-        Some(RetentionLimits { age: age.map(Duration::from_millis), bytes })
+        Some(self.lock().topics.get(&topic)?.current.retention())
     }
 
     /// Gives a restored topic the history of the deleted one, unless it has its own.
@@ -427,7 +393,7 @@ impl SettingsHistory {
         let state = &mut *self.lock();
         if let Some(history) = state.topics.get(&deleted).filter(|_| !state.topics.contains_key(&restored)) {
             state.topics.insert(restored, *history);
-            let before_files = state.before_files.get(&deleted).copied();
+            let before_files = state.before_files.get(&deleted).cloned();
             state.before_files.extend(before_files.map(|it| (restored, it)));
             let past = state.past.get(&deleted).cloned();
             state.past.extend(past.map(|it| (restored, it)));

@@ -2,7 +2,7 @@
 //!
 //! Invariant: no fix deletes a log, a segment or a committed record, or moves a damaged log, which a repair may need.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::TrashCause;
 use private_rpc::diagnosis::{OpenTransaction, ReplicaFault, RetainedLog, TrashEntry, fault_kind};
@@ -68,6 +68,7 @@ pub(super) fn check(cluster: &ClusterObservation, report: &mut HealthReport) {
             false => check_trash(cluster, node, &records.trash, report),
         }
     }
+    check_stricter_files(cluster, report);
     if let Some(hanging) = report.input(Check::Records, None, &cluster.hanging_transactions) {
         check_hanging(hanging, report);
     }
@@ -150,6 +151,29 @@ fn check_moves(node: &NodeObservation, report: &mut HealthReport) {
             &[node.id],
             format!("moves wait for logs on broker {}: {}", node.id, text::some_of(&waits)),
             "leave the old replicas running; each move continues once its log is verified or repaired",
+        );
+    }
+}
+
+/// Reports each recent change of the config files that removes more, with its topics.
+fn check_stricter_files(cluster: &ClusterObservation, report: &mut HealthReport) {
+    let mut changes: BTreeMap<&str, (BTreeSet<i32>, BTreeSet<String>)> = BTreeMap::new();
+    for node in cluster.brokers() {
+        for fault in node.faults(fault_kind::STRICTER_FILES) {
+            let (brokers, topics) = changes.entry(&fault.error).or_default();
+            brokers.insert(node.id);
+            topics.insert(fault.topic.clone());
+        }
+    }
+    for (change, (brokers, topics)) in changes {
+        let topics = text::some_of(&Vec::from_iter(topics));
+        report.warn(
+            (Check::Records, "config-file-became-stricter"),
+            &Vec::from_iter(brokers),
+            format!("a recent change of the config files removes more records ({change}) from: {topics}"),
+            "if it was a mistake, correct the file on every broker that has it, and restart them. Another compression or \
+             timestamp type counts as a new limit. Otherwise this report ends after log.trash.retention.ms, or when you \
+             set the changed key to the same value, as a config of the topic or as a cluster-wide default",
         );
     }
 }

@@ -262,6 +262,7 @@ fn each_fault_of_a_replica_is_a_problem_unless_the_release_reports_none() {
         (fault_kind::UNCONFIRMED, "election-awaits-replicas[2]"),
         (fault_kind::COMPACTION_POSTPONED, "compaction-postponed[2]"),
         (fault_kind::RETENTION_POSTPONED, "retention-postponed[2]"),
+        (fault_kind::STRICTER_FILES, "config-file-became-stricter[2]"),
         (fault_kind::MOVE_WAITING, "move-waiting[2]"),
         (fault_kind::GAP_UNDECIDED, "gap-undecided[2]"),
         (fault_kind::REPORTED_TRASH_EVICTED, "trash-evicted[2]"),

@@ -8,7 +8,9 @@ use futures_util::FutureExt;
 use log::Log;
 use log::deletion_hold::{DeletionHold, FILE_NAME};
 use model::{AgreedTime, AgreedValue, AgreedValues, LeaderEpoch, Offset, Timestamp, TopicId, TrashCause};
-use record_schemas::metadata::{ConfigRecord, RegisterBrokerRecord, RemoveTopicRecord, SettingValue};
+use record_schemas::metadata::{
+    ConfigRecord, MetadataRecord, RegisterBrokerRecord, RemoveTopicRecord, SettingValue,
+};
 use records::batch::{BatchBuilder, NewRecord, patch};
 use records::codec::Codec;
 use removal::{DetailFlag, Disposal, EvictionRank, Reason};
@@ -16,6 +18,7 @@ use removal::{DetailFlag, Disposal, EvictionRank, Reason};
 use super::{PeriodicJob, run_job};
 use crate::FaultKind;
 use crate::maintenance::retention_schedule::is_overdue;
+use crate::partitions::plane::PlaneState;
 use crate::partitions::removal_facts::purged_end;
 use crate::tests::{Harness, TOPIC, batch, change_leader, disk, partition, run, topic};
 use crate::trash::{PeerComparison, SettingsHistory};
@@ -29,6 +32,17 @@ fn write_segment(disk: &MemDisk, batches: &[u8]) {
     disk.create_dir_all(dir).expect("no fault");
     log::partition_metadata::write(disk, dir, TOPIC).expect("no fault");
     write_atomically(disk, &dir.join("00000000000000000000.log"), batches).expect("no fault");
+}
+
+/// Returns a record that sets or removes a config of the topic.
+fn topic_config(name: &str, value: Option<&str>) -> MetadataRecord {
+    let (resource_name, name, value) = ("t".to_owned(), name.to_owned(), value.map(str::to_owned));
+    ConfigRecord { resource_type: 2, resource_name, name, value }.into()
+}
+
+/// Ends the changes of settings that are older than `window`.
+fn expire_changes(plane: &PlaneState, window: Duration) {
+    plane.trash.history.expire(window, &plane.options.published.get().image, plane.options.clock.agreed());
 }
 
 /// Opens a leader with one expired record.
@@ -128,10 +142,7 @@ fn hold_ends_when_its_file_is_removed_but_not_when_its_disk_vanishes() {
 #[test]
 fn retention_and_tiering_wait_for_a_config_that_is_not_applied() {
     run(async {
-        let config = |value: &str| {
-            let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
-            vec![ConfigRecord { resource_type: 2, resource_name, name, value: Some(value.to_owned()) }.into()]
-        };
+        let config = |value| vec![topic_config("retention.ms", Some(value))];
         let deletion = vec![RemoveTopicRecord { topic_id: TOPIC, ..RemoveTopicRecord::default() }.into()];
         for (unapplied, start, may_tier) in [
             (config("-1"), 0, None),
@@ -153,9 +164,7 @@ fn new_config_releases_only_its_own_limit() {
     run(async {
         let mut harness = held_leader(&disk()).await;
         for (name, start) in [("retention.bytes", 0), ("retention.ms", 1)] {
-            let (resource_name, value) = ("t".to_owned(), Some("604800000".to_owned()));
-            let record = ConfigRecord { resource_type: 2, resource_name, name: name.to_owned(), value };
-            harness.apply_records(vec![record.into()]).await;
+            harness.apply_records(vec![topic_config(name, Some("604800000"))]).await;
             assert_eq!(after_retention(&harness).await.0, start, "{name}");
         }
     });
@@ -186,11 +195,7 @@ fn a_new_broker_without_agreed_settings_does_not_erase_by_its_own_file_at_first(
             harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
             plane.progress.send_modify(|progress| progress.has_caught_up = true);
             let window = if is_recent { Duration::MAX } else { Duration::ZERO };
-            plane.trash.history.expire(
-                window,
-                &plane.options.published.get().image,
-                plane.options.clock.agreed(),
-            );
+            expire_changes(&plane, window);
             // The harness confirms the metadata every second.
             tokio::time::sleep(Duration::from_millis(1_100)).await;
             assert_eq!(after_retention(&harness).await.0, 1);
@@ -199,9 +204,7 @@ fn a_new_broker_without_agreed_settings_does_not_erase_by_its_own_file_at_first(
             assert!(!entries.iter().any(|it| plane.trash.may_be_needed(it)));
             assert_eq!(harness.data.unagreed_removals().len(), usize::from(is_recent));
 
-            let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
-            let record = ConfigRecord { resource_type: 2, resource_name, name, value: Some("-1".to_owned()) };
-            harness.apply_records(vec![record.into()]).await;
+            harness.apply_records(vec![topic_config("retention.ms", Some("-1"))]).await;
             assert!(entries.iter().all(|it| plane.trash.may_be_needed(it)));
         });
     }
@@ -290,7 +293,7 @@ fn the_producers_timestamps_are_in_doubt_unless_create_time_is_confirmed() {
         let (value, majority_value) = (value.to_owned(), majority_value.map(str::to_owned));
         Some(AgreedValue { value, is_tentative, majority_value, ..AgreedValue::default() })
     };
-    for (brokers, agreed, topic_config, expected) in [
+    for (brokers, agreed, own_value, expected) in [
         (1, None, None, None),
         (2, None, None, Some(Unconfirmed)),
         (2, None, Some("CreateTime"), None),
@@ -307,21 +310,19 @@ fn the_producers_timestamps_are_in_doubt_unless_create_time_is_confirmed() {
             let mut records: Vec<_> = (1..=brokers).map(register).collect();
             let values = agreed.iter().map(|it| ("log.message.timestamp.type".to_owned(), it.clone()));
             records.push((&values.collect::<AgreedValues>()).into());
-            let (resource_name, name) = ("t".to_owned(), "message.timestamp.type".to_owned());
-            let value = topic_config.map(str::to_owned);
-            let config = ConfigRecord { resource_type: 2, resource_name, name, value }.into();
+            let config = topic_config("message.timestamp.type", own_value);
             records.extend([topic(TOPIC, "t"), config, partition(TOPIC, 0, &[1], 1)]);
             harness.apply_records(records).await;
             let replica = harness.data.plane.partitions().remove(0);
             let actual = harness.data.plane.retention(replica.key, &replica.peek().settings).early_expiry;
-            assert_eq!(actual, expected, "{brokers} {agreed:?} {topic_config:?}");
+            assert_eq!(actual, expected, "{brokers} {agreed:?} {own_value:?}");
         });
     }
 }
 
 #[test]
 fn another_compression_without_agreed_settings_counts_as_a_new_size_limit() {
-    for (file, topic_config, expected) in [
+    for (file, own_value, expected) in [
         ("compression.type=gzip", None, None),
         ("compression.type=gzip\ncompression.zstd.level=1", None, None),
         ("compression.type=gzip\ncompression.gzip.level=1", None, Some(TrashCause::NodeConfigChanged)),
@@ -341,18 +342,11 @@ fn another_compression_without_agreed_settings_counts_as_a_new_size_limit() {
             drop(first);
 
             let mut harness = start(file).await;
-            let (resource_name, name) = ("t".to_owned(), "compression.type".to_owned());
-            let record = ConfigRecord {
-                resource_type: 2,
-                resource_name,
-                name,
-                value: topic_config.map(str::to_owned),
-            };
-            harness.apply_records(vec![record.into()]).await;
+            harness.apply_records(vec![topic_config("compression.type", own_value)]).await;
             let replica = harness.data.plane.partitions().remove(0);
             let change = harness.data.plane.retention(replica.key, &replica.peek().settings).change;
             let change = change.map(|(earlier, reason)| (earlier.bytes, reason.cause));
-            assert_eq!(change, expected.map(|cause| (None, cause)), "{file} {topic_config:?}");
+            assert_eq!(change, expected.map(|cause| (None, cause)), "{file} {own_value:?}");
         });
     }
 }
@@ -361,10 +355,7 @@ fn another_compression_without_agreed_settings_counts_as_a_new_size_limit() {
 fn a_compaction_that_ends_with_the_upgrade_from_0_4_counts_as_a_new_size_limit() {
     for (compaction, expected) in [("0,86400000", Some(TrashCause::NodeConfigChanged)), ("-1,-1", None)] {
         run(async {
-            let (disk, rules) = (disk(), format!("-1,2000,{compaction}"));
-            let history = format!("{TOPIC} {rules} {rules} retention-changed\n");
-            write_atomically(&disk, Path::new("/a/kastle-deletion-settings"), history.as_bytes())
-                .expect("no fault");
+            let disk = disk_of_0_4(&one_record(0, Codec::None), &format!("-1,2000,{compaction}"));
             let mut harness =
                 Harness::open_configured(&disk, "log.retention.ms=-1\nlog.retention.bytes=2000").await;
             harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
@@ -385,15 +376,9 @@ fn a_file_that_loses_a_line_at_the_upgrade_from_0_4_keeps_the_records_for_one_pe
     ];
     for (rules, own_policy, start) in cases {
         run(async {
-            let (disk, history) = (disk(), format!("{TOPIC} {rules} {rules} retention-changed\n"));
-            write_expired_record(&disk);
-            write_atomically(&disk, Path::new("/a/kastle-deletion-settings"), history.as_bytes())
-                .expect("no fault");
+            let disk = disk_of_0_4(&batch(Timestamp::new(1), "v"), rules);
             let mut harness = Harness::open(&disk, false).await;
-            let config = |name: &str, value: &str| {
-                let (resource_name, name) = ("t".to_owned(), name.to_owned());
-                ConfigRecord { resource_type: 2, resource_name, name, value: Some(value.to_owned()) }.into()
-            };
+            let config = |name, value| topic_config(name, Some(value));
             let mut records = vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)];
             records.extend((!own_policy.is_empty()).then(|| config("cleanup.policy", own_policy)));
             harness.apply_records(records).await;
@@ -415,7 +400,7 @@ fn a_file_that_loses_a_line_at_the_upgrade_from_0_4_keeps_the_records_for_one_pe
             let settings = plane.partitions()[0].peek().settings.clone();
             let waits = [23, 24].map(|hours| {
                 history.expire(day, image, after(hours));
-                history.file_change(TOPIC, &settings).is_some()
+                history.file_change(TOPIC, &settings).and_then(|it| it.earlier_retention()).is_some()
             });
             assert_eq!(waits, [own_policy != "delete", false], "{rules} {own_policy}");
         });
@@ -428,16 +413,22 @@ fn a_policy_from_the_file_is_blamed_at_the_upgrade_although_the_topic_has_its_ow
         run(async {
             let disk = disk_of_0_4(&one_record(0, Codec::None), rules);
             let mut harness = Harness::open_configured(&disk, "log.cleanup.policy=compact,delete").await;
-            let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
-            let config =
-                ConfigRecord { resource_type: 2, resource_name, name, value: Some("5000".to_owned()) };
-            harness.apply_records(vec![topic(TOPIC, "t"), config.into(), partition(TOPIC, 0, &[1], 1)]).await;
+            let config = topic_config("retention.ms", Some("5000"));
+            harness.apply_records(vec![topic(TOPIC, "t"), config, partition(TOPIC, 0, &[1], 1)]).await;
             let plane = &harness.data.plane;
             let settings = plane.partitions()[0].peek().settings.clone();
             let change = plane.trash.observe(TOPIC, &settings);
             let reason = change.retention.map(|it| it.1).or(change.compaction).expect("a change");
             assert!(SettingsHistory::blames_file(reason.cause, &reason.detail), "{rules}: {reason:?}");
-            assert_eq!(plane.trash.history.file_change(TOPIC, &settings).is_some(), rules.starts_with("-1"));
+            assert_eq!(
+                plane
+                    .trash
+                    .history
+                    .file_change(TOPIC, &settings)
+                    .and_then(|it| it.earlier_retention())
+                    .is_some(),
+                rules.starts_with("-1")
+            );
         });
     }
 }
@@ -451,15 +442,8 @@ fn no_command_ends_the_report_of_a_past_change_of_the_file_or_is_blamed_on_it() 
             harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
             let plane = harness.data.plane.clone();
             let history = &plane.trash.history;
-            history.expire(
-                Duration::ZERO,
-                &plane.options.published.get().image,
-                plane.options.clock.agreed(),
-            );
-            let (resource_name, name, value) = ("t".to_owned(), key.to_owned(), Some("100000000".to_owned()));
-            harness
-                .apply_records(vec![ConfigRecord { resource_type: 2, resource_name, name, value }.into()])
-                .await;
+            expire_changes(&plane, Duration::ZERO);
+            harness.apply_records(vec![topic_config(key, Some("100000000"))]).await;
             let restored = TopicId::from_u128(99);
             history.inherit(TOPIC, restored);
             for id in [TOPIC, restored] {
@@ -473,18 +457,49 @@ fn no_command_ends_the_report_of_a_past_change_of_the_file_or_is_blamed_on_it() 
 }
 
 #[test]
-fn a_lost_compaction_waits_unless_a_file_had_only_just_begun_it() {
-    // The end of a deletion hold has the cause of a command.
-    for (cause, waits) in [("retention-changed", true), ("node-config-changed", false)] {
+fn a_stricter_file_without_agreed_settings_is_reported_until_a_command_confirms_it() {
+    const COMPACT: &str = "log.cleanup.policy=compact";
+    const APPEND_TIME: &str = "log.message.timestamp.type=LogAppendTime";
+    const LAG: &str = "log.cleaner.min.compaction.lag.ms=9000";
+    // The files in their order, the topic's configs before the change and after it, and whether the change is reported.
+    for (files, own, command, expected) in [
+        (&["", ""][..], None, None, false),
+        (&["", "log.retention.ms=-1"], None, None, false),
+        (&["log.retention.ms=-1", ""], None, None, true),
+        (&["log.retention.ms=-1", "", ""], None, None, true),
+        (&["log.retention.ms=-1", ""], Some(("retention.ms", "9000")), None, false),
+        (&["log.retention.ms=-1", ""], None, Some(("retention.ms", "604800000")), false),
+        (&["log.retention.ms=-1", ""], None, Some(("cleanup.policy", "compact,delete")), true),
+        (&["log.retention.ms=-1", "", "log.retention.ms=-1"], None, None, false),
+        (&["", COMPACT], None, Some(("delete.retention.ms", "9000")), true),
+        (&["", COMPACT], None, Some(("cleanup.policy", "compact")), false),
+        (&["", COMPACT, ""], None, None, false),
+        (&[COMPACT, ""], None, Some(("retention.ms", "9000")), true),
+        (&[COMPACT, ""], None, Some(("cleanup.policy", "delete")), false),
+        (&[COMPACT, "", COMPACT], None, None, false),
+        (&[COMPACT, "", COMPACT, ""], None, None, true),
+        (&[LAG, ""], Some(("cleanup.policy", "compact")), None, true),
+        (&[LAG, ""], Some(("cleanup.policy", "compact")), Some(("min.compaction.lag.ms", "0")), false),
+        (&[APPEND_TIME, ""], Some(("retention.ms", "9000")), None, true),
+        (&[APPEND_TIME, "", APPEND_TIME], Some(("retention.ms", "9000")), None, false),
+    ] {
         run(async {
-            let (disk, history) = (disk(), format!("{TOPIC} -1,-1,0,86400000 -1,-1,-1,-1 {cause}\n"));
-            write_atomically(&disk, Path::new("/a/kastle-deletion-settings"), history.as_bytes())
-                .expect("no fault");
-            let mut harness = Harness::open(&disk, false).await;
-            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
-            let plane = &harness.data.plane;
-            let change = plane.trash.history.file_change(TOPIC, &plane.partitions()[0].peek().settings);
-            assert_eq!(change.is_some_and(|it| it.has_ended_compaction), waits);
+            let config = |it: Option<(&str, &str)>| it.map(|(name, value)| topic_config(name, Some(value)));
+            let (disk, mut last) = (disk(), None);
+            for file in files {
+                drop(last.take());
+                let mut harness = Harness::open_configured(&disk, file).await;
+                let records = [topic(TOPIC, "t")].into_iter().chain(config(own));
+                harness.apply_records(records.chain([partition(TOPIC, 0, &[1], 1)]).collect()).await;
+                harness.data.plane.trash.history.write(&disk, ["/a".into()].iter());
+                last = Some(harness);
+            }
+            let mut harness = last.expect("there is a file");
+            if let Some(record) = config(command) {
+                harness.apply_records(vec![record]).await;
+            }
+            let reported = harness.data.stricter_files();
+            assert_eq!(reported.len(), usize::from(expected), "{files:?} {own:?} {command:?}: {reported:?}");
         });
     }
 }
@@ -508,7 +523,7 @@ fn disk_of_0_4(segment: &[u8], rules: &str) -> MemDisk {
 #[test]
 fn the_newest_batch_shows_the_timestamp_type_that_0_4_did_not_store() {
     const APPEND_TIME: &str = "log.message.timestamp.type=LogAppendTime";
-    for (has_append_time, file, topic_config, expected) in [
+    for (has_append_time, file, own_value, expected) in [
         (false, "", None, None),
         (true, "", None, Some((None, TrashCause::NodeConfigChanged))),
         (true, APPEND_TIME, None, None),
@@ -522,14 +537,12 @@ fn the_newest_batch_shows_the_timestamp_type_that_0_4_did_not_store() {
             let disk = disk_of_0_4(&segment, "5000,-1,-1,-1");
             let mut harness =
                 Harness::open_configured(&disk, &format!("log.retention.ms=5000\n{file}")).await;
-            let (resource_name, name) = ("t".to_owned(), "message.timestamp.type".to_owned());
-            let value = topic_config.map(str::to_owned);
-            let config = ConfigRecord { resource_type: 2, resource_name, name, value }.into();
+            let config = topic_config("message.timestamp.type", own_value);
             harness.apply_records(vec![topic(TOPIC, "t"), config, partition(TOPIC, 0, &[1], 1)]).await;
             let replica = harness.data.plane.partitions().remove(0);
             let change = harness.data.plane.retention(replica.key, &replica.peek().settings).change;
             let change = change.map(|(earlier, reason)| (earlier.age, reason.cause));
-            assert_eq!(change, expected, "{has_append_time} {file} {topic_config:?}");
+            assert_eq!(change, expected, "{has_append_time} {file} {own_value:?}");
         });
     }
 }
@@ -600,15 +613,10 @@ fn a_followed_start_without_agreed_settings_is_held_and_listed() {
         let disk = disk();
         write_expired_record(&disk);
         let mut harness = Harness::open(&disk, false).await;
-        let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
-        let config = ConfigRecord { resource_type: 2, resource_name, name, value: Some("-1".to_owned()) };
-        harness.apply_records(vec![topic(TOPIC, "t"), config.into(), partition(TOPIC, 0, &[1], 1)]).await;
+        let config = topic_config("retention.ms", Some("-1"));
+        harness.apply_records(vec![topic(TOPIC, "t"), config, partition(TOPIC, 0, &[1], 1)]).await;
         let plane = &harness.data.plane;
-        plane.trash.history.expire(
-            Duration::ZERO,
-            &plane.options.published.get().image,
-            plane.options.clock.agreed(),
-        );
+        expire_changes(plane, Duration::ZERO);
         let replica = plane.partitions().remove(0);
         {
             let state = &mut *replica.write();
@@ -655,10 +663,8 @@ fn a_file_that_has_lost_its_lag_is_blamed_although_a_topic_config_enables_the_co
             write_atomically(&disk, Path::new("/a/kastle-deletion-settings"), history.as_bytes())
                 .expect("no fault");
             let mut harness = Harness::open_configured(&disk, "").await;
-            let (resource_name, name) = ("t".to_owned(), "cleanup.policy".to_owned());
-            let config =
-                ConfigRecord { resource_type: 2, resource_name, name, value: Some("compact".to_owned()) };
-            harness.apply_records(vec![topic(TOPIC, "t"), config.into(), partition(TOPIC, 0, &[1], 1)]).await;
+            let config = topic_config("cleanup.policy", Some("compact"));
+            harness.apply_records(vec![topic(TOPIC, "t"), config, partition(TOPIC, 0, &[1], 1)]).await;
             let plane = &harness.data.plane;
             let settings = plane.partitions()[0].peek().settings.clone();
             let reason = plane.trash.observe(TOPIC, &settings).compaction.expect("a change");
@@ -689,11 +695,7 @@ fn a_past_change_without_agreed_settings_protects_the_existing_records_across_a_
         let mut harness = Harness::open_configured(&disk, "log.cleanup.policy=compact,delete").await;
         harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
         let plane = &harness.data.plane;
-        plane.trash.history.expire(
-            Duration::ZERO,
-            &plane.options.published.get().image,
-            plane.options.clock.agreed(),
-        );
+        expire_changes(plane, Duration::ZERO);
         tokio::time::sleep(Duration::from_millis(1_100)).await;
         assert_eq!(after_retention(&harness).await.0, 1);
         assert!(plane.trash.dirs[0].has(|it| it.reason.cause == TrashCause::NodeConfigChanged));
@@ -711,26 +713,19 @@ fn a_past_change_without_agreed_settings_protects_the_existing_records_across_a_
 #[test]
 fn a_change_during_an_upgrade_still_protects_its_records_after_the_first_agreement() {
     run(async {
-        let config = |value: Option<&str>| {
-            let (resource_name, name) = ("t".to_owned(), "retention.ms".to_owned());
-            ConfigRecord { resource_type: 2, resource_name, name, value: value.map(str::to_owned) }
-        };
+        let config = |value| topic_config("retention.ms", value);
         let disk = disk();
         write_expired_record(&disk);
         let mut harness = Harness::open(&disk, false).await;
         harness
-            .apply_records(vec![topic(TOPIC, "t"), config(Some("-1")).into(), partition(TOPIC, 0, &[1], 1)])
+            .apply_records(vec![topic(TOPIC, "t"), config(Some("-1")), partition(TOPIC, 0, &[1], 1)])
             .await;
-        harness.apply_records(vec![config(None).into()]).await;
+        harness.apply_records(vec![config(None)]).await;
         let week = AgreedValue { value: "604800000".to_owned(), ..AgreedValue::default() };
         let agreed: AgreedValues = [("log.retention.ms".to_owned(), week)].into();
         harness.apply_records(vec![(&agreed).into()]).await;
         let plane = &harness.data.plane;
-        plane.trash.history.expire(
-            Duration::ZERO,
-            &plane.options.published.get().image,
-            plane.options.clock.agreed(),
-        );
+        expire_changes(plane, Duration::ZERO);
         tokio::time::sleep(Duration::from_millis(1_100)).await;
         assert_eq!(after_retention(&harness).await.0, 1);
         assert!(plane.trash.dirs[0].has(|it| it.reason.cause == TrashCause::RetentionChanged));

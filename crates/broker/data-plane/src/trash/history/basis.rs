@@ -5,7 +5,8 @@ use model::{Millis, NodeId, TopicId, TrashCause};
 use records::batch::{BatchHeader, TimestampType};
 use records::codec::Codec;
 
-use super::{AGE, SIZE, SettingsHistory, TopicHistory};
+use super::rules::{AGE, SIZE};
+use super::{SettingsHistory, TopicHistory};
 use crate::settings::TopicSettings;
 
 /// The compression of the other brokers, compared with this broker's while any broker may apply its own.

@@ -1,15 +1,17 @@
-//! Remembers the retention of a topic before the config files made it stricter or ended the topic's compaction.
+//! Finds out whether the config files have recently made the retention or the compaction of a topic stricter.
 //!
-//! The metadata cannot tell whether a topic was compacted or is newer than the change, and has no record of a change without
-//! agreed settings.
+//! The metadata records such a change of the agreed settings. A broker adds what it has seen itself: a change without an
+//! agreement, and a change of the cleanup policy, since the metadata cannot tell whether a topic is newer than that.
 
+use std::fmt;
 use std::time::Duration;
 
+use config::retention_basis::RetentionBasis;
 use log::RetentionLimits;
 use log::deletion_hold::DeletionKind;
 use model::{AgreedTime, Timestamp, TopicId};
 
-use super::{AGE, LAG, Rules, SIZE};
+use super::rules::{AGE, LAG, Rules, SIZE};
 use crate::settings::TopicSettings;
 
 const INFIX: &str = " files ";
@@ -17,106 +19,122 @@ const INFIX: &str = " files ";
 /// A recent change of the config files that no command has confirmed, as it affects one topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileChange {
-    /// The retention without it.
-    pub limits: RetentionLimits,
+    /// The laxest of the rules with and without the change.
+    before: Rules,
+    current: Rules,
     /// Whether it has ended the compaction of the topic.
     pub has_ended_compaction: bool,
 }
 
-/// The rules of a topic before the changes of the files that this broker has seen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct RulesBeforeFiles {
+/// The settings of a topic before the first recent change of the files that this broker has seen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct SettingsBeforeFiles {
     rules: Rules,
+    basis: RetentionBasis,
     /// The cluster's time after the last change, once it is known. Unlike the broker's uptime, a restart does not reset it.
     since: Option<Timestamp>,
 }
 
 impl FileChange {
     /// Returns the change that the metadata and this broker's `own` observation show together.
-    pub(super) fn of(settings: &TopicSettings, own: Option<&RulesBeforeFiles>) -> Option<Self> {
+    pub(super) fn of(settings: &TopicSettings, own: Option<&SettingsBeforeFiles>) -> Option<Self> {
+        let recorded = settings.before_files.as_ref().map(|it| Rules(it.deletion_limits()));
+        let earlier =
+            recorded.into_iter().chain(own.map(|it| it.unconfirmed(settings))).reduce(Rules::laxest)?;
         let current = Rules::of(settings);
-        let own = own.map_or(current, |it| it.unconfirmed(settings));
-        let recorded = settings.before_files.as_ref().map_or(current, |it| Rules(it.deletion_limits()));
-        let limits = current.laxest(own).laxest(recorded).retention();
-        let has_ended_compaction = own.has_lost_compaction(settings);
-        (limits != current.retention()).then_some(Self { limits, has_ended_compaction })
-    }
-}
-
-impl Rules {
-    /// Whether the config files may have made one of these rules stricter, rather than a command while the broker was down.
-    pub(super) fn is_tightened_by_files(self, settings: &TopicSettings) -> bool {
-        let (current, is_policy_from_files) = (Self::of(settings), !settings.is_policy_dynamic());
-        let laxest = self.laxest(current);
-        let mut stricter = (0..self.0.len()).filter(|&index| laxest.0[index] != current.0[index]);
-        stricter.any(|index| {
-            let kind = DeletionKind::ALL[index];
-            let is_limit_from_files = !settings.is_limit_dynamic(kind);
-            match self.0[index] {
-                None if !kind.is_retention() || self.has_lost_compaction(settings) => is_policy_from_files,
-                None if self.only_compacts() => is_policy_from_files || is_limit_from_files,
-                _ => is_limit_from_files,
-            }
-        })
-    }
-
-    fn has_lost_compaction(self, settings: &TopicSettings) -> bool {
-        self.0[LAG].is_some() && !settings.topic.cleanup.compact
-    }
-
-    /// Whether the policy may be `compact` alone, so that a limit of the topic has no effect.
-    fn only_compacts(self) -> bool {
-        self.0[LAG].is_some() && self.retention() == RetentionLimits::default()
-    }
-
-    /// Whether these retention limits keep all that the `other` ones do.
-    fn keeps_as_much(self, other: Self) -> bool {
-        self.laxest(other).retention() == self.retention()
-    }
-}
-
-impl RulesBeforeFiles {
-    /// Whether the files may have replaced the `previous` rules, and the metadata does not show all of that.
-    pub fn is_needed(previous: Rules, settings: &TopicSettings, is_startup: bool) -> bool {
-        if Rules::of(settings).keeps_as_much(previous) {
-            return false;
+        if current.keep_as_much(earlier) || own.is_some_and(|it| it.is_restored(settings)) {
+            return None;
         }
+        let has_ended_compaction =
+            own.is_some_and(|it| it.rules.has_lost_compaction(settings)) && !settings.is_policy_dynamic();
+        Some(Self { before: earlier.laxest(current), current, has_ended_compaction })
+    }
+
+    /// Returns the retention without the change, if that keeps more.
+    pub fn earlier_retention(&self) -> Option<RetentionLimits> {
+        Some(self.before.retention()).filter(|it| *it != self.current.retention())
+    }
+
+    /// Whether it has begun the compaction or made it stricter.
+    pub fn affects_compaction(&self) -> bool {
+        self.before.compaction() != self.current.compaction()
+    }
+}
+
+impl fmt::Display for FileChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (before, current) = (self.before, self.current);
+        let mut changes = Vec::new();
+        if self.has_ended_compaction {
+            changes.push(format!("{}, before: compaction", current.retention()));
+        } else if let Some(earlier) = self.earlier_retention() {
+            changes.push(format!("{}, before: {earlier}", current.retention()));
+        }
+        if self.affects_compaction() {
+            changes.push(format!(
+                "{}, before: {}",
+                current.describe_compaction(),
+                before.describe_compaction()
+            ));
+        }
+        f.write_str(&changes.join("; "))
+    }
+}
+
+impl SettingsBeforeFiles {
+    pub fn new(rules: Rules, basis: RetentionBasis) -> Self {
+        Self { rules, basis, since: None }
+    }
+
+    /// Whether the files may have replaced these settings by stricter ones, and the metadata does not show all of that.
+    pub fn is_needed(&self, settings: &TopicSettings, is_startup: bool) -> bool {
         match &settings.before_files {
             Some(recorded) => {
-                previous.has_lost_compaction(settings)
-                    && Rules(recorded.deletion_limits()).keeps_as_much(previous)
+                self.has_other_policy(settings) && Rules(recorded.deletion_limits()).keep_as_much(self.rules)
             }
-            None => is_startup && settings.earlier.is_none(),
+            None => {
+                is_startup
+                    && settings.earlier.is_none()
+                    && !Rules::of(settings).keep_as_much(self.unconfirmed(settings))
+            }
         }
     }
 
-    /// Notes a change from `rules`, in addition to an `earlier` one.
-    pub fn new(rules: Rules, earlier: Option<&Self>) -> Self {
-        Self { rules: earlier.map_or(rules, |it| it.merged(rules)), since: None }
+    /// Starts the period again, for a further change.
+    pub fn renew(&mut self) {
+        self.since = None;
     }
 
-    /// Returns the laxest retention of both, with compaction if either has it.
-    fn merged(&self, other: Rules) -> Rules {
-        let mut rules = self.rules.laxest(other);
-        rules.0[LAG] = self.rules.0[LAG].or(other.0[LAG]);
-        rules
+    /// Whether the compaction has begun or ended.
+    fn has_other_policy(&self, settings: &TopicSettings) -> bool {
+        self.rules.compacts() != settings.topic.cleanup.compact
+    }
+
+    /// Whether the files have been corrected.
+    fn is_restored(&self, settings: &TopicSettings) -> bool {
+        self.rules == Rules::of(settings) && self.basis == settings.basis
     }
 
     /// Returns the earlier rules, except for those that a dynamic config has replaced.
     fn unconfirmed(&self, settings: &TopicSettings) -> Rules {
-        let (mut rules, current) = (self.rules, Rules::of(settings));
-        if rules.has_lost_compaction(settings) {
-            return if settings.is_policy_dynamic() { current } else { rules };
+        let (current, is_policy_dynamic) = (Rules::of(settings), settings.is_policy_dynamic());
+        let mut are_new = self.rules.new_limits(&self.basis, settings);
+        are_new[SIZE] &= !(is_policy_dynamic && self.has_other_policy(settings));
+        let earlier = self.rules.lifted(are_new);
+        if self.rules.has_lost_compaction(settings) {
+            return if is_policy_dynamic { current } else { earlier };
         }
-        if rules.only_compacts() && !settings.is_policy_dynamic() {
-            return rules;
-        }
-        for (index, kind) in [(AGE, DeletionKind::Age), (SIZE, DeletionKind::Size)] {
-            if settings.is_limit_dynamic(kind) {
-                rules.0[index] = current.0[index];
+        // The policy may have been `compact` alone, so that a limit of the topic had no effect.
+        let only_compacted = self.rules.compacts() && self.rules.retention() == RetentionLimits::default();
+        let is_confirmed = |kind: usize| {
+            let is_limit_dynamic = settings.is_limit_dynamic(DeletionKind::ALL[kind]);
+            match kind {
+                AGE | SIZE => is_limit_dynamic && !are_new[kind] && (is_policy_dynamic || !only_compacted),
+                _ if self.rules.compacts() => is_limit_dynamic,
+                _ => is_policy_dynamic,
             }
-        }
-        rules
+        };
+        Rules(std::array::from_fn(|kind| if is_confirmed(kind) { current.0[kind] } else { earlier.0[kind] }))
     }
 
     /// Starts the period of the change if it is new. Returns whether it was.
@@ -136,19 +154,22 @@ impl RulesBeforeFiles {
 
     pub fn encode(&self, topic: TopicId) -> String {
         let since = self.since.map_or_else(|| "-".to_owned(), |it| it.get().to_string());
-        format!("{topic}{INFIX}{} {since}\n", self.rules.encode())
+        format!("{topic}{INFIX}{} {} {since}\n", self.rules.encode(), self.basis)
     }
 
     pub fn decode(line: &str) -> Option<(TopicId, Self)> {
         let (id, text) = line.split_once(INFIX)?;
-        let (rules, since) = text.split_once(' ')?;
+        let [rules, basis, since] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
+        let (rules, basis) = (Rules::decode(rules)?, RetentionBasis::parse(basis)?);
         let since = since.parse().ok().filter(|it| *it > 0).map(Timestamp::new);
-        Some((id.parse().ok()?, Self { rules: Rules::decode(rules)?, since }))
+        Some((id.parse().ok()?, Self { rules, basis, since }))
     }
 
-    /// Combines the copies of two log directories.
+    /// Combines the copies of two log directories: the laxest retention, with compaction if either has it.
     pub fn with_copy(self, other: &Self) -> Self {
+        let mut rules = self.rules.laxest(other.rules);
+        rules.0[LAG] = rules.0[LAG].or(self.rules.0[LAG]).or(other.rules.0[LAG]);
         let since = self.since.zip(other.since).map(|(one, two)| one.max(two));
-        Self { rules: self.merged(other.rules), since }
+        Self { rules, basis: self.basis.laxest(&other.basis), since }
     }
 }

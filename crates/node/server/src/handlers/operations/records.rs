@@ -43,6 +43,7 @@ pub(super) fn collect(context: &NodeContext, image: &Image) -> RecordFacts {
     }
     let mut counts: BTreeMap<i8, usize> = BTreeMap::new();
     let faults = broker.data.replica_faults().into_iter().chain(broker.data.unagreed_removals());
+    let faults = faults.chain(broker.data.stricter_files());
     let faults = faults.map(|it| fault(image, it)).filter(|fault| {
         let count = counts.entry(fault.kind).or_default();
         *count += 1;
@@ -128,6 +129,7 @@ fn fault(image: &Image, fault: data_plane::ReplicaFault) -> ReplicaFault {
             FaultKind::Superseded => fault_kind::SUPERSEDED,
             FaultKind::DeletionHeld => fault_kind::DELETION_HELD,
             FaultKind::RemovalWaiting => fault_kind::REMOVAL_WAITING,
+            FaultKind::StricterFiles => fault_kind::STRICTER_FILES,
             FaultKind::RetentionPostponed => fault_kind::RETENTION_POSTPONED,
             FaultKind::CompactionPostponed => fault_kind::COMPACTION_POSTPONED,
             FaultKind::MoveWaiting => fault_kind::MOVE_WAITING,

@@ -39,7 +39,13 @@ fn a_flipped_offset_or_epoch_is_treated_like_a_wrong_crc_after_a_kill() {
             if offset == 4 {
                 assert_eq!(open(offset).end_offset().get(), offset, "{case}");
             }
-            let mut log = open(if offset == 4 { 6 } else { 0 });
+            let committed = open(6);
+            assert_eq!(
+                (committed.end_offset().get(), damage(&committed)),
+                (6, vec![(offset, offset + 2)]),
+                "{case}"
+            );
+            let mut log = if offset == 4 { committed } else { open(0) };
             assert_eq!((log.end_offset().get(), damage(&log)), (6, vec![(offset, offset + 2)]), "{case}");
             assert_eq!(log.latest_epoch(), Some(LeaderEpoch::new(epochs[2])), "{case}");
             log = restart(&log, checkpoint(&log));
