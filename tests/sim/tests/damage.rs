@@ -50,10 +50,7 @@ fn bugs_of_verification_and_repair_are_caught() {
     let mut missed = Vec::new();
     for result in test_mutants(&mutants, &campaign(0, 30, false), |_| ()) {
         let violations = result.detected_by.map(|it| it.violations).unwrap_or_default();
-        // After a kill, the gap before a kept segment is damage that no replica can repair.
-        let is_stuck =
-            |it: &str| result.mutant == Mutant::StraySegmentKept && it.contains("is under-replicated");
-        if !violations.iter().any(|it| it.starts_with("damage: ") || is_stuck(it)) {
+        if !violations.iter().any(|it| it.starts_with("damage: ")) {
             missed.push((result.mutant, violations));
         }
     }

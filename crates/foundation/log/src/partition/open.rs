@@ -311,7 +311,10 @@ impl Log {
         if self.end_offset >= base || base <= compacted_end.max(params.start_offset) {
             return None;
         }
-        if params.was_killed && self.record_unannounced_gap(index) {
+        // Nothing shows that such a file is part of the log, so no replica may have the records before it.
+        let is_unknown = base > params.high_watermark
+            && self.intents.announced.as_ref().is_some_and(|it| it.omits_segment(base));
+        if params.was_killed && !is_unknown && self.record_unannounced_gap(index) {
             return None;
         }
         if self.segments[index - 1].has_gaps {

@@ -152,6 +152,21 @@ fn a_segment_that_is_missing_after_a_kill_is_repaired_although_it_was_never_sync
 }
 
 #[test]
+fn the_segment_of_a_longer_log_does_not_extend_a_log_after_a_kill() {
+    let disk = MemDisk::new();
+    let mut log = new_log(&disk, SEGMENT_BYTES);
+    (0..7).for_each(|_| append(&mut log, 2, 0).expect("no fault"));
+    let other = MemDisk::new();
+    let mut longer = new_log(&other, SEGMENT_BYTES);
+    (0..20).for_each(|_| append(&mut longer, 2, 0).expect("no fault"));
+    let foreign = disk::read_file(&other, &path(20), 1 << 20).expect("it exists");
+    disk::write_atomically(&disk, &path(20), &foreign).expect("no fault");
+    let mut log = kill(&log, 14);
+    assert_eq!((log.end_offset().get(), damage(&log)), (14, Vec::new()));
+    assert_contains(&mut log, 0, 14);
+}
+
+#[test]
 fn a_base_offset_that_moves_ahead_within_a_closed_segment_is_damage() {
     let disk = MemDisk::new();
     let mut log = new_log(&disk, SEGMENT_BYTES);
