@@ -12,7 +12,9 @@ use wire::list_offsets::EARLIEST;
 use crate::compaction::keyed;
 use crate::full_disks::{SMALL, large, set_free_space};
 use crate::restored_offsets::delete;
-use crate::support::records::{configure, create_on, delete_records, offset_at, produce, wait_for_isr};
+use crate::support::records::{
+    configure, create_on, delete_records, offset_at, produce, unconfigure, wait_for_isr,
+};
 use crate::support::{Client, Cluster, run, trash};
 
 /// The reserve holds a log twice, because this disk has no hard links.
@@ -390,6 +392,33 @@ fn a_stricter_file_is_reported_before_any_record_is_due_and_until_it_is_correcte
             cluster.stop_all().await;
         });
     }
+}
+
+#[test]
+fn the_correction_of_a_policy_does_not_hide_an_earlier_change_of_the_file() {
+    run(async {
+        let mut cluster = start_with_table("log.retention.ms=-1\n").await;
+        restart_with(&mut cluster, "").await;
+        restart_with(&mut cluster, "log.cleanup.policy=compact\n").await;
+        let reported = stricter_files(&restart_with(&mut cluster, "").await).await;
+        assert_eq!(reported, ["retention.ms=604800000, before: unlimited retention"]);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_command_that_unsets_the_compaction_does_not_wait_for_another_change_of_the_file() {
+    run(async {
+        let mut cluster = start_with_table("").await;
+        let client = cluster.client(1).await;
+        configure(&client, 2, "table", "cleanup.policy", "compact").await;
+        configure(&client, 2, "table", "retention.ms", "2000").await;
+        let client = restart_with(&mut cluster, "log.retention.hours=100\n").await;
+        unconfigure(&client, 2, "table", "cleanup.policy").await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(offset_at(&client, "table", EARLIEST).await, 3);
+        cluster.stop_all().await;
+    });
 }
 
 #[test]

@@ -139,8 +139,7 @@ impl HistoryState {
         let previous = history.current.lifted(history.current.new_limits(&basis, settings));
         let is_stricter = !current.keep_as_much(previous);
         if is_stricter {
-            let before = SettingsBeforeFiles::new(history.current, basis);
-            history.change = (self.note_change(topic, before, settings, history.is_from_file), now);
+            history.change = (self.note_change(topic, &history, basis, settings), now);
             history.earlier = history.earlier.laxest(previous);
             if history.is_from_file
                 && history.change.0 == TrashCause::NodeConfigChanged
@@ -159,17 +158,21 @@ impl HistoryState {
         is_stricter
     }
 
-    /// Notes that `settings` are stricter than those `before`, and returns the cause.
+    /// Notes that `settings` are stricter than the last ones of `history` with their `basis`, and returns the cause.
     fn note_change(
         &mut self,
         topic: TopicId,
-        before: SettingsBeforeFiles,
+        history: &TopicHistory,
+        basis: RetentionBasis,
         settings: &TopicSettings,
-        is_startup: bool,
     ) -> TrashCause {
         self.is_dirty = true;
-        if before.is_needed(settings, is_startup) {
-            self.before_files.entry(topic).or_insert(before).renew();
+        if SettingsBeforeFiles::new(history.current, basis.clone()).is_needed(settings, history.is_from_file)
+        {
+            // The correction of this change must not hide a recent one that only the metadata has.
+            let follows_files = history.change.0 == TrashCause::NodeConfigChanged;
+            let rules = if follows_files { history.earlier } else { history.current };
+            self.before_files.entry(topic).or_insert(SettingsBeforeFiles::new(rules, basis)).renew();
         }
         if self.file_change(topic, settings).is_none() {
             return TrashCause::RetentionChanged;

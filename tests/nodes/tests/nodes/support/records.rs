@@ -176,6 +176,17 @@ pub async fn offset_at(client: &Client, name: &str, timestamp: i64) -> i64 {
 /// (kind 32).
 pub async fn configure(client: &Client, kind: i8, resource: &str, key: &str, value: &str) {
     let config = AlterableConfig::default().with_name(text(key)).with_value(Some(text(value)));
+    alter_config(client, kind, resource, config).await;
+}
+
+/// Removes a config that [`configure`] has set.
+pub async fn unconfigure(client: &Client, kind: i8, resource: &str, key: &str) {
+    const DELETE: i8 = 1;
+    let config = AlterableConfig::default().with_name(text(key)).with_config_operation(DELETE);
+    alter_config(client, kind, resource, config).await;
+}
+
+async fn alter_config(client: &Client, kind: i8, resource: &str, config: AlterableConfig) {
     let resource = AlterConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(text(resource))

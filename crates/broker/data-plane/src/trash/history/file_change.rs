@@ -110,9 +110,9 @@ impl SettingsBeforeFiles {
         self.rules.compacts() != settings.topic.cleanup.compact
     }
 
-    /// Whether the files have been corrected.
+    /// Whether the files have been corrected. The metadata records the correction of a policy as another change.
     fn is_restored(&self, settings: &TopicSettings) -> bool {
-        self.rules == Rules::of(settings) && self.basis == settings.basis
+        !self.has_other_policy(settings) && Rules::of(settings).keep_as_much(self.unconfirmed(settings))
     }
 
     /// Returns the earlier rules, except for those that a dynamic config has replaced.
