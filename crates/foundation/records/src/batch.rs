@@ -44,7 +44,7 @@ pub use records::{
     control_type,
 };
 pub use retain::{RetainError, write_empty_batch};
-pub use split::{BatchRef, Batches};
+pub use split::{BatchRef, Batches, starts_with_complete_batch};
 pub use validate::{
     RECORD_ERRORS_MAX, ValidBatch, ValidationError, ValidationRules, single_batch, validate,
     validate_and_visit, validate_internal,

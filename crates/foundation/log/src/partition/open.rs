@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 use disk::Disk;
 use model::{LeaderEpoch, Offset, TopicId, is_planted};
-use records::batch::{BatchError, BatchRef};
+use records::batch::{BatchError, BatchRef, starts_with_complete_batch};
 use removal::Proposal;
 
 use crate::epochs::LeaderEpochCache;
@@ -39,6 +39,9 @@ use crate::summary::{SummaryCheck, skips_offsets};
 use crate::transactions::TransactionIndex;
 use crate::trash::LogTrash;
 use crate::trash::remove::{self, Clearance};
+
+/// A longer incomplete batch is not read, and so does not count as a torn write.
+const TORN_BYTES_MAX: usize = 16 << 20;
 
 /// The checkpointed state that a log is opened with.
 #[derive(Clone, Copy, Debug, Default)]
@@ -371,7 +374,7 @@ impl Log {
                     return Err(self.scan_error(&self.segments[index], error));
                 }
                 Err(crate::segment::ScanError::Batch { position, error }) => {
-                    let is_torn = matches!(error, BatchError::Partial { .. });
+                    let is_torn = matches!(error, BatchError::Partial { got, .. } if is_torn_write(file.as_ref(), position, got));
                     return Ok(Some(SegmentCorruption {
                         is_torn,
                         ..SegmentCorruption::new(position, error.to_string())
@@ -558,4 +561,13 @@ impl Log {
         self.remove_snapshots(|snapshot, log_end| snapshot > log_end)?;
         Ok(RecoveryReport { path, position: u64::from(position), bytes, reason, is_torn })
     }
+}
+
+/// Whether the `len` bytes of an incomplete batch at `position` are an interrupted write. A wrong length looks the same.
+fn is_torn_write(file: &dyn disk::DiskFile, position: u32, len: usize) -> bool {
+    if len >= TORN_BYTES_MAX {
+        return false;
+    }
+    let mut bytes = vec![0; len];
+    file.read_at(&mut bytes, position.into()).is_ok() && !starts_with_complete_batch(&bytes)
 }

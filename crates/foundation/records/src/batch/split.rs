@@ -1,6 +1,6 @@
 //! Splits a buffer into its record batches.
 
-use crate::batch::header::{BatchError, BatchHeader, CRC_START};
+use crate::batch::header::{BatchError, BatchHeader, CRC_START, HEADER_BYTES};
 use crate::batch::legacy;
 
 /// A batch borrowed from a buffer.
@@ -46,6 +46,24 @@ impl<'a> BatchRef<'a> {
         let base_offset = self.header.base_offset.get();
         Err(BatchError::Crc { base_offset, got: self.header.crc, computed })
     }
+}
+
+/// Whether `bytes` start with a complete batch, whatever its length field says. The CRC omits that field.
+///
+/// The batch may end with the buffer, or where the base offset of the next batch follows.
+pub fn starts_with_complete_batch(bytes: &[u8]) -> bool {
+    let Ok(header) = BatchHeader::parse(bytes) else { return false };
+    if header.is_legacy() {
+        return false;
+    }
+    let next_offset = header.next_offset().get().to_be_bytes();
+    let may_end_at = |end: &usize| bytes[*end..].iter().zip(&next_offset).all(|(one, other)| one == other);
+    let (mut crc, mut covered) = (crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi), CRC_START);
+    (HEADER_BYTES..=bytes.len()).filter(may_end_at).any(|end| {
+        crc.update(&bytes[covered..end]);
+        covered = end;
+        crc.finalize() == u64::from(header.crc)
+    })
 }
 
 /// An iterator over the batches in a buffer. Stops after the first error.

@@ -189,3 +189,27 @@ fn a_bad_batch_before_an_intact_one_truncates_the_log_only_after_a_power_loss() 
         }
     }
 }
+
+#[test]
+fn a_wrong_length_is_not_taken_for_a_torn_write() {
+    let mut next = batch(8, 2);
+    records::batch::patch::set_offset_and_epoch(&mut next, Offset::new(8), LeaderEpoch::new(0));
+    let torn = &next[..70];
+    for (offset, tail) in
+        [(None, torn), (Some(2), torn), (Some(6), &[]), (Some(6), &torn[..3]), (Some(6), torn)]
+    {
+        let disk = MemDisk::new();
+        let mut log = written(&disk, &[0; 4]);
+        if let Some(offset) = offset {
+            inject(&disk, &mut log, offset, Fault::Flip(9, 1));
+        }
+        let bytes = [&disk::read_file(&disk, &path(0), 1 << 20).expect("it exists"), tail].concat();
+        disk::write_atomically(&disk, &path(0), &bytes).expect("no fault");
+        let params = RecoveryParams { was_killed: true, ..RecoveryParams::default() };
+        let (log, report) =
+            Log::open(Arc::new(disk), PathBuf::from(DIR), options(10_000), params).expect("it opens");
+        let is_torn = report.expect("the log is truncated").is_torn;
+        let expected = (offset.unwrap_or(8), offset.is_none());
+        assert_eq!((log.end_offset().get(), is_torn), expected, "{offset:?} {}", tail.len());
+    }
+}
