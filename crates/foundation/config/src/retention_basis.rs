@@ -49,6 +49,11 @@ impl RetentionBasis {
         Self { has_append_time, ..self }
     }
 
+    /// Makes the compression and the compaction differ from those of every topic.
+    pub fn forget_size_rules(&mut self) {
+        self.size_rules.clear();
+    }
+
     /// Reads the text that `Display` writes.
     pub fn parse(text: &str) -> Option<Self> {
         let (has_append_time, size_rules) = text.split_once(',')?;

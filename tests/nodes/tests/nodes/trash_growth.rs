@@ -407,6 +407,25 @@ fn the_correction_of_a_policy_does_not_hide_an_earlier_change_of_the_file() {
 }
 
 #[test]
+fn a_broker_that_returns_after_the_period_of_a_command_does_not_blame_its_file() {
+    run(async {
+        let file = format!("{CONFIG}log.trash.retention.ms=100000\n").leak();
+        let mut cluster = Cluster::start_configured(1, 2, file).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "table", &[1, 2], &[("retention.ms", "-1"), ("min.insync.replicas", "1")]).await;
+        wait_for_isr(&client, "table", "1 [1, 2]").await;
+        sleep(Duration::from_secs(5)).await;
+        cluster.stop(2).await;
+        unconfigure(&client, 2, "table", "retention.ms").await;
+        sleep(Duration::from_secs(150)).await;
+        cluster.boot(2).await;
+        wait_for_isr(&client, "table", "1 [1, 2]").await;
+        assert_eq!(stricter_files(&cluster.client(2).await).await, [""; 0]);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn a_command_that_unsets_the_compaction_does_not_wait_for_another_change_of_the_file() {
     run(async {
         let mut cluster = start_with_table("").await;

@@ -1,16 +1,21 @@
-//! Infers the retention basis that release 0.4 did not store from a topic's newest batch.
+//! Infers the retention basis that release 0.4 did not store from a topic's newest batches.
 //!
 //! Otherwise, a config file that loses its compression or its timestamp type with the upgrade would pass for unchanged.
 
 use log::Log;
 use metadata::ConfigResource;
 use model::{TopicId, TopicPartition};
+use records::codec::Codec;
 
 use crate::apply::MetadataApplier;
 use crate::settings::{TIMESTAMP_TYPE_KEY, TopicSettings};
 
+const COMPRESSION_KEY: &str = "compression.type";
+/// The number of batches with one codec that suggest compression by the broker.
+const CODEC_SAMPLE: usize = 32;
+
 impl MetadataApplier {
-    /// Passes the newest batch of a topic's longest log to the settings history, if that has no basis for the topic.
+    /// Passes what the newest batches of a topic's longest log show to the settings history, if that has no basis for the topic.
     pub(super) async fn infer_basis(&mut self, id: TopicId, settings: &TopicSettings) {
         if !self.plane.trash.history.lacks_basis(id) {
             return;
@@ -19,17 +24,27 @@ impl MetadataApplier {
         else {
             return;
         };
-        let topic = ConfigResource::topic(name.topic.as_str());
-        let read = move || (loaded.log.as_mut().ok().and_then(Log::newest_batch), loaded);
-        let (header, loaded) = self.plane.options.blocking.run(read).await;
-        self.loaded.insert(name, loaded);
         let (image, history) = (&self.versioned.image, &self.plane.trash.history);
-        let sets = |resource, key| image.configs(&resource).is_some_and(|it| it.contains_key(key));
-        let is_type_dynamic =
-            sets(topic, "message.timestamp.type") || sets(ConfigResource::all_brokers(), TIMESTAMP_TYPE_KEY);
-        if let Some(header) = &header {
-            history.infer_basis(id, settings, header, is_type_dynamic);
+        let is_dynamic = |topic_key, broker_key| {
+            let sets = |resource, key| image.configs(&resource).is_some_and(|it| it.contains_key(key));
+            sets(ConfigResource::topic(name.topic.as_str()), topic_key)
+                || sets(ConfigResource::all_brokers(), broker_key)
+        };
+        let needs_codec =
+            settings.topic.retention_bytes.is_some() && !is_dynamic(COMPRESSION_KEY, COMPRESSION_KEY);
+        let read = move || {
+            let header = loaded.log.as_mut().ok().and_then(Log::newest_batch);
+            let codec = loaded.log.as_mut().ok().filter(|_| needs_codec).and_then(common_codec);
+            (header, codec, loaded)
+        };
+        let (header, codec, loaded) = self.plane.options.blocking.run(read).await;
+        if let Some(header) = header.filter(|_| !is_dynamic("message.timestamp.type", TIMESTAMP_TYPE_KEY)) {
+            history.infer_timestamp_type(id, settings, &header);
         }
+        if let Some(codec) = codec {
+            history.expect_codec(id, codec);
+        }
+        self.loaded.insert(name, loaded);
         if image.brokers().nth(1).is_none() {
             history.renew_unconfirmed(id, settings, header.as_ref());
         }
@@ -45,4 +60,12 @@ impl MetadataApplier {
         });
         lengths.max().map(|(_, name)| name)
     }
+}
+
+/// Returns the codec of a log's newest batches, if all are compressed with the same one.
+fn common_codec(log: &mut Log) -> Option<Codec> {
+    let newest = log.newest_batch()?;
+    let codec = newest.codec().filter(|it| *it != Codec::None)?;
+    let batches = std::iter::successors(Some(newest), |it| log.batch_before(it.base_offset));
+    batches.take(CODEC_SAMPLE).all(|it| it.codec() == Some(codec)).then_some(codec)
 }

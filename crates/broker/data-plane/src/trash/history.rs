@@ -13,8 +13,8 @@
 //! TOPIC_ID 7,-1,-1,-1 604800000,-1,-1,-1 retention-changed    the current rules, and any earlier ones with the cause
 //! TOPIC_ID 604800000,-1,-1,-1 3:500,1:-                       the past rules, and each partition's end epoch and offset
 //! TOPIC_ID basis false,gzip:-1                                the configs on which the retention limits depend
-//! TOPIC_ID codec gzip                                         the codec of the newest batch before a recent upgrade from 0.4
-//! TOPIC_ID files -1,-1,-1,-1 false,gzip:-1 1700000000000      the rules and the basis before a change of the files, and its time
+//! TOPIC_ID codec gzip                                         the codec of the newest batches before a recent upgrade from 0.4
+//! TOPIC_ID files -1,-1,-1,-1 false,lz4:9 false 1700000000000  the settings before a change of the files, and its time
 //! TOPIC_ID unreported                                         a config file made a change, and no entry shows it yet
 //! unconfirmed                                                 the config file is new, and no agreement confirms it
 //! ```
@@ -167,12 +167,18 @@ impl HistoryState {
         settings: &TopicSettings,
     ) -> TrashCause {
         self.is_dirty = true;
-        if SettingsBeforeFiles::new(history.current, basis.clone()).is_needed(settings, history.is_from_file)
-        {
+        let before = |rules| SettingsBeforeFiles::replaced_by(rules, basis.clone(), settings);
+        let is_needed = before(history.current).is_needed(settings, history.is_from_file);
+        if is_needed {
             // The correction of this change must not hide a recent one that only the metadata has.
             let follows_files = history.change.0 == TrashCause::NodeConfigChanged;
             let rules = if follows_files { history.earlier } else { history.current };
-            self.before_files.entry(topic).or_insert(SettingsBeforeFiles::new(rules, basis)).renew();
+            self.before_files.entry(topic).or_insert_with(|| before(rules)).renew();
+        }
+        if let Some(own) = self.before_files.get_mut(&topic)
+            && (is_needed || settings.before_files.is_some())
+        {
+            own.relax(history.current);
         }
         if self.file_change(topic, settings).is_none() {
             return TrashCause::RetentionChanged;

@@ -102,7 +102,11 @@ impl Log {
 
     /// Returns the header of the last batch with a client's records, unless it is unreadable or far from the end.
     pub fn newest_batch(&mut self) -> Option<BatchHeader> {
-        let mut end = self.end_offset;
+        self.batch_before(self.end_offset)
+    }
+
+    /// Like [`Self::newest_batch`], for the batches below offset `end`.
+    pub fn batch_before(&mut self, mut end: Offset) -> Option<BatchHeader> {
         for _ in 0..EMPTY_BATCHES_MAX {
             if end <= self.start_offset {
                 break;

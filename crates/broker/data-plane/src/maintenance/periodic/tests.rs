@@ -471,6 +471,8 @@ fn a_stricter_file_without_agreed_settings_is_reported_until_a_command_confirms_
         (&["log.retention.ms=-1", ""], None, Some(("retention.ms", "604800000")), false),
         (&["log.retention.ms=-1", ""], None, Some(("cleanup.policy", "compact,delete")), true),
         (&["log.retention.ms=-1", "", "log.retention.ms=-1"], None, None, false),
+        (&["log.cleanup.policy=", ""], Some(("retention.ms", "9000")), None, true),
+        (&["", COMPACT, "log.retention.ms=-1", ""], None, None, true),
         (&["", COMPACT], None, Some(("delete.retention.ms", "9000")), true),
         (&["", COMPACT], None, Some(("cleanup.policy", "compact")), false),
         (&["", COMPACT, ""], None, None, false),
@@ -578,13 +580,15 @@ fn a_single_broker_treats_the_limits_as_new_whose_basis_no_batch_of_0_4_shows() 
 
 #[test]
 fn another_codec_after_the_upgrade_from_0_4_counts_as_a_new_size_limit_also_after_a_restart() {
-    for (before, after, expected) in [
-        (Codec::Gzip, Codec::Gzip, None),
-        (Codec::None, Codec::Gzip, None),
-        (Codec::Gzip, Codec::None, Some((None, TrashCause::Unconfirmed))),
+    for (before, after, is_changed) in [
+        ([Codec::Gzip; 2], Codec::Gzip, false),
+        ([Codec::None; 2], Codec::Gzip, false),
+        ([Codec::None, Codec::Gzip], Codec::None, false),
+        ([Codec::Gzip; 2], Codec::None, true),
     ] {
         run(async {
-            let disk = disk_of_0_4(&one_record(0, before), "-1,2000,-1,-1");
+            let segment = [one_record(0, before[0]), one_record(1, before[1])].concat();
+            let disk = disk_of_0_4(&segment, "-1,2000,-1,-1");
             let start = async || {
                 let file = "log.retention.ms=-1\nlog.retention.bytes=2000";
                 let mut harness = Harness::open_configured(&disk, file).await;
@@ -597,12 +601,17 @@ fn another_codec_after_the_upgrade_from_0_4_counts_as_a_new_size_limit_also_afte
 
             let harness = start().await;
             let replica = harness.data.plane.partitions().remove(0);
-            let append = |log: &mut Log| log.append_as_follower(&one_record(1, after), Timestamp::new(1));
+            let append = |log: &mut Log| log.append_as_follower(&one_record(2, after), Timestamp::new(1));
             append(replica.write().log.as_mut().expect("it is online")).expect("no fault");
             after_retention(&harness).await;
             let change = harness.data.plane.retention(replica.key, &replica.peek().settings).change;
             let change = change.map(|(earlier, reason)| (earlier.bytes, reason.cause));
-            assert_eq!(change, expected, "{before} {after}");
+            assert_eq!(
+                change,
+                is_changed.then_some((None, TrashCause::NodeConfigChanged)),
+                "{before:?} {after}"
+            );
+            assert_eq!(harness.data.stricter_files().len(), usize::from(is_changed), "{before:?} {after}");
         });
     }
 }

@@ -5,6 +5,7 @@ use model::{Millis, NodeId, TopicId, TrashCause};
 use records::batch::{BatchHeader, TimestampType};
 use records::codec::Codec;
 
+use super::file_change::SettingsBeforeFiles;
 use super::rules::{AGE, SIZE};
 use super::{SettingsHistory, TopicHistory};
 use crate::settings::TopicSettings;
@@ -80,28 +81,19 @@ impl SettingsHistory {
         state.topics.contains_key(&topic) && !state.bases.contains_key(&topic)
     }
 
-    /// Derives the basis of such a topic from its `newest` batch. With `is_type_dynamic`, no config file can have changed
-    /// its timestamp type.
-    ///
-    /// The batch does not show whether its producer or the broker has compressed it, so later batches must
-    /// [show](Self::observe_codec) whether that has changed.
-    pub fn infer_basis(
-        &self,
-        topic: TopicId,
-        settings: &TopicSettings,
-        newest: &BatchHeader,
-        is_type_dynamic: bool,
-    ) {
+    /// Derives the earlier timestamp type of such a topic from its `newest` batch.
+    pub fn infer_timestamp_type(&self, topic: TopicId, settings: &TopicSettings, newest: &BatchHeader) {
+        let (has_append_time, mut state) =
+            (newest.timestamp_type() == TimestampType::LogAppendTime, self.lock());
+        state.bases.insert(topic, settings.basis.clone().with_append_time(has_append_time));
+        state.is_dirty = true;
+    }
+
+    /// Notes the `codec` of the newest batches of such a topic. They do not show whether their producers or the broker have
+    /// compressed them, so later batches must [show](Self::observe_codec) whether that has changed.
+    pub fn expect_codec(&self, topic: TopicId, codec: Codec) {
         let (now, mut state) = (self.clock.now(), self.lock());
-        if !is_type_dynamic {
-            let has_append_time = newest.timestamp_type() == TimestampType::LogAppendTime;
-            state.bases.insert(topic, settings.basis.clone().with_append_time(has_append_time));
-        }
-        if let Some(codec) = newest.codec().filter(|it| *it != Codec::None)
-            && settings.topic.retention_bytes.is_some()
-        {
-            state.earlier_codecs.insert(topic, (codec, now));
-        }
+        state.earlier_codecs.insert(topic, (codec, now));
         state.is_dirty = true;
     }
 
@@ -124,14 +116,16 @@ impl SettingsHistory {
         self.lock().earlier_codecs.contains_key(&topic)
     }
 
-    /// Treats `retention.bytes` as new if a batch has another `codec` than before the upgrade. The topic's producers may
-    /// differ too, so that is not reported.
+    /// Counts a batch with another `codec` than before the upgrade as a change of the compression in the config files.
     pub fn observe_codec(&self, topic: TopicId, codec: Codec) {
         let (now, state) = (self.clock.now(), &mut *self.lock());
         if state.earlier_codecs.get(&topic).is_some_and(|(earlier, _)| *earlier != codec)
-            && let Some(history) = state.topics.get_mut(&topic)
+            && let Some((history, basis)) = state.topics.get_mut(&topic).zip(state.bases.get(&topic))
         {
-            history.renew_limit(SIZE, TrashCause::Unconfirmed, now);
+            let before = SettingsBeforeFiles::new(history.current, basis.clone());
+            state.before_files.entry(topic).or_insert(before).forget_compression();
+            history.renew_limit(SIZE, TrashCause::NodeConfigChanged, now);
+            state.unreported.insert(topic);
             state.earlier_codecs.remove(&topic);
             state.is_dirty = true;
         }

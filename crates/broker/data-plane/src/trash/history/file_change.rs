@@ -31,6 +31,8 @@ pub struct FileChange {
 pub(super) struct SettingsBeforeFiles {
     rules: Rules,
     basis: RetentionBasis,
+    /// Whether the policy may have lacked `delete`, so that the limits of the topic had no effect.
+    may_lack_delete: bool,
     /// The cluster's time after the last change, once it is known. Unlike the broker's uptime, a restart does not reset it.
     since: Option<Timestamp>,
 }
@@ -83,7 +85,19 @@ impl fmt::Display for FileChange {
 
 impl SettingsBeforeFiles {
     pub fn new(rules: Rules, basis: RetentionBasis) -> Self {
-        Self { rules, basis, since: None }
+        let may_lack_delete = rules.compacts() && !rules.has_retention();
+        Self { rules, basis, may_lack_delete, since: None }
+    }
+
+    /// Like [`Self::new`], at the change to `settings`. A limit that a command has set by then confirms nothing.
+    pub fn replaced_by(rules: Rules, basis: RetentionBasis, settings: &TopicSettings) -> Self {
+        let has_dynamic_limit =
+            [AGE, SIZE].iter().any(|it| settings.is_limit_dynamic(DeletionKind::ALL[*it]));
+        let before = Self::new(rules, basis);
+        Self {
+            may_lack_delete: before.may_lack_delete || (!rules.has_retention() && has_dynamic_limit),
+            ..before
+        }
     }
 
     /// Whether the files may have replaced these settings by stricter ones, and the metadata does not show all of that.
@@ -95,6 +109,7 @@ impl SettingsBeforeFiles {
             None => {
                 is_startup
                     && settings.earlier.is_none()
+                    && settings.past.as_ref().is_none_or(|it| it.is_from_files)
                     && !Rules::of(settings).keep_as_much(self.unconfirmed(settings))
             }
         }
@@ -103,6 +118,19 @@ impl SettingsBeforeFiles {
     /// Starts the period again, for a further change.
     pub fn renew(&mut self) {
         self.since = None;
+    }
+
+    /// Includes the laxer limits that the topic has had `since`, so that their loss is not taken for a correction.
+    pub fn relax(&mut self, since: Rules) {
+        if since.compacts() == self.rules.compacts() {
+            self.rules = self.rules.laxest(since);
+        }
+    }
+
+    /// Notes that the compression was another one.
+    pub fn forget_compression(&mut self) {
+        self.basis.forget_size_rules();
+        self.renew();
     }
 
     /// Whether the compaction has begun or ended.
@@ -124,12 +152,12 @@ impl SettingsBeforeFiles {
         if self.rules.has_lost_compaction(settings) {
             return if is_policy_dynamic { current } else { earlier };
         }
-        // The policy may have been `compact` alone, so that a limit of the topic had no effect.
-        let only_compacted = self.rules.compacts() && self.rules.retention() == RetentionLimits::default();
         let is_confirmed = |kind: usize| {
             let is_limit_dynamic = settings.is_limit_dynamic(DeletionKind::ALL[kind]);
             match kind {
-                AGE | SIZE => is_limit_dynamic && !are_new[kind] && (is_policy_dynamic || !only_compacted),
+                AGE | SIZE => {
+                    is_limit_dynamic && !are_new[kind] && (is_policy_dynamic || !self.may_lack_delete)
+                }
                 _ if self.rules.compacts() => is_limit_dynamic,
                 _ => is_policy_dynamic,
             }
@@ -154,15 +182,15 @@ impl SettingsBeforeFiles {
 
     pub fn encode(&self, topic: TopicId) -> String {
         let since = self.since.map_or_else(|| "-".to_owned(), |it| it.get().to_string());
-        format!("{topic}{INFIX}{} {} {since}\n", self.rules.encode(), self.basis)
+        format!("{topic}{INFIX}{} {} {} {since}\n", self.rules.encode(), self.basis, self.may_lack_delete)
     }
 
     pub fn decode(line: &str) -> Option<(TopicId, Self)> {
         let (id, text) = line.split_once(INFIX)?;
-        let [rules, basis, since] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
+        let [rules, basis, may_lack_delete, since] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
         let (rules, basis) = (Rules::decode(rules)?, RetentionBasis::parse(basis)?);
         let since = since.parse().ok().filter(|it| *it > 0).map(Timestamp::new);
-        Some((id.parse().ok()?, Self { rules, basis, since }))
+        Some((id.parse().ok()?, Self { rules, basis, may_lack_delete: may_lack_delete.parse().ok()?, since }))
     }
 
     /// Combines the copies of two log directories: the laxest retention, with compaction if either has it.
@@ -170,6 +198,7 @@ impl SettingsBeforeFiles {
         let mut rules = self.rules.laxest(other.rules);
         rules.0[LAG] = rules.0[LAG].or(self.rules.0[LAG]).or(other.rules.0[LAG]);
         let since = self.since.zip(other.since).map(|(one, two)| one.max(two));
-        Self { rules, basis: self.basis.laxest(&other.basis), since }
+        let may_lack_delete = self.may_lack_delete || other.may_lack_delete;
+        Self { rules, basis: self.basis.laxest(&other.basis), may_lack_delete, since }
     }
 }

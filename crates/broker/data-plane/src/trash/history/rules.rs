@@ -49,6 +49,10 @@ impl Rules {
         self
     }
 
+    pub fn has_retention(self) -> bool {
+        self.retention() != RetentionLimits::default()
+    }
+
     pub fn compacts(self) -> bool {
         self.0[LAG].is_some()
     }
