@@ -195,9 +195,14 @@ fn a_wrong_length_is_not_taken_for_a_torn_write() {
     let mut next = batch(8, 2);
     records::batch::patch::set_offset_and_epoch(&mut next, Offset::new(8), LeaderEpoch::new(0));
     let torn = &next[..70];
-    for (offset, tail) in
-        [(None, torn), (Some(2), torn), (Some(6), &[]), (Some(6), &torn[..3]), (Some(6), torn)]
-    {
+    // The damaged batch, the bytes after the last one, and then the log's end, its damage and whether the rest was erased.
+    for (offset, tail, expected) in [
+        (None, torn, (8, vec![], true)),
+        (Some(2), torn, (8, vec![(2, 4)], true)),
+        (Some(6), &[], (6, vec![], false)),
+        (Some(6), &torn[..3], (6, vec![], false)),
+        (Some(6), torn, (6, vec![], false)),
+    ] {
         let disk = MemDisk::new();
         let mut log = written(&disk, &[0; 4]);
         if let Some(offset) = offset {
@@ -209,7 +214,6 @@ fn a_wrong_length_is_not_taken_for_a_torn_write() {
         let (log, report) =
             Log::open(Arc::new(disk), PathBuf::from(DIR), options(10_000), params).expect("it opens");
         let is_torn = report.expect("the log is truncated").is_torn;
-        let expected = (offset.unwrap_or(8), offset.is_none());
-        assert_eq!((log.end_offset().get(), is_torn), expected, "{offset:?} {}", tail.len());
+        assert_eq!((log.end_offset().get(), damage(&log), is_torn), expected, "{offset:?} {}", tail.len());
     }
 }
