@@ -69,6 +69,8 @@ pub struct Estimate {
     pub is_complete: bool,
     /// The approximate size of `records` on one replica, if it is known.
     pub bytes: Option<u64>,
+    /// The limits that become stricter, such as `retention.ms=1000`. The removal of a config may uncover any default.
+    pub limits: BTreeSet<String>,
     /// Sentences that say what is unknown or imprecise, and why.
     pub notes: BTreeSet<&'static str>,
     /// The time for which the trash keeps the records.
@@ -196,6 +198,9 @@ impl Estimate {
                     self.notes.extend(has("cleanup.policy", "compact").then_some(COMPACTED));
                     self.notes.extend(has("remote.storage.enable", "true").then_some(TIERED));
                     self.notes.extend(limits.starts_compaction.then_some(COMPACTS));
+                    self.limits.extend(limits.age_ms.map(|it| format!("retention.ms={it}")));
+                    self.limits.extend(limits.bytes.map(|it| format!("retention.bytes={it}")));
+                    self.limits.extend(limits.starts_compaction.then(|| "compaction".to_owned()));
                     affected.insert(name.clone(), limits);
                 }
             }

@@ -140,6 +140,9 @@ fn check_config_changes(kills: bool) -> Result<()> {
         ("configs set -t table cleanup.policy=delete", "configs set -t table cleanup.policy=compact"),
         ("configs set -t events cleanup.policy=compact", "configs set -t events cleanup.policy=delete"),
     ];
+    operator.run("topics create unlimited -c retention.ms=-1")?;
+    let uncovered = "no records at present. From now on, records are removed by retention.ms=604800000.";
+    operator.check("configs unset -t unlimited retention.ms --dry-run", 0, uncovered)?;
     for (mistake, _) in mistakes {
         operator.check(&format!("{mistake} --dry-run"), 0, "This removes up to 90 records (about ")?;
         operator.run(mistake)?;

@@ -36,6 +36,12 @@ pub async fn preview(
 /// Returns the sentences for a confirmation: the amount, its limitations, and whether the trash keeps it.
 pub fn describe(estimate: &Estimate) -> String {
     let notes = estimate.relevant_notes().fold(String::new(), |all, note| all + " " + note);
+    let limits = Vec::from_iter(estimate.limits.iter().map(String::as_str)).join(", ");
+    let notes = if limits.is_empty() {
+        notes
+    } else {
+        format!(" From now on, records are removed by {limits}.{notes}")
+    };
     let records = output::count(estimate.records, "record");
     let size = estimate.bytes.map_or_else(String::new, |bytes| format!(" (about {})", size::text(bytes)));
     let amount = match (estimate.is_complete, estimate.records) {
