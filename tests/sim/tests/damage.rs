@@ -50,7 +50,10 @@ fn bugs_of_verification_and_repair_are_caught() {
     let mut missed = Vec::new();
     for result in test_mutants(&mutants, &campaign(0, 30, false), |_| ()) {
         let violations = result.detected_by.map(|it| it.violations).unwrap_or_default();
-        if !violations.iter().any(|it| it.starts_with("damage: ")) {
+        // A kept file that starts within a batch makes the log end there, and no leader can continue it.
+        let is_stuck =
+            |it: &str| result.mutant == Mutant::StraySegmentKept && it.contains("is under-replicated");
+        if !violations.iter().any(|it| it.starts_with("damage: ") || is_stuck(it)) {
             missed.push((result.mutant, violations));
         }
     }
