@@ -333,7 +333,8 @@ impl TopicValues<'_> {
             _ => Vec::new(),
         };
         let has = |policy: &str| names.iter().any(|name| name == policy);
-        Cleanup { delete: has("delete"), compact: has("compact") }
+        // A tiered topic can only inherit `compact`. Its remote segments would keep the values of removed tombstones.
+        Cleanup { delete: has("delete"), compact: has("compact") && !self.flag("remote.storage.enable") }
     }
 
     fn compression(&self) -> Compression {

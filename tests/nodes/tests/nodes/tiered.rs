@@ -515,6 +515,23 @@ fn corrupt_remote_segment_returns_an_error_instead_of_records() {
 }
 
 #[test]
+fn a_tiered_topic_does_not_inherit_compaction() {
+    run(async {
+        let file = format!("{TIERED}log.cleaner.backoff.ms=100\n").leak();
+        let configs = [("remote.storage.enable", "true"), ("internal.segment.bytes", "100")];
+        let (cluster, client, leader, _) = start_tiered(2, file, &configs).await;
+        configure(&client, 4, "", "log.cleanup.policy", "compact").await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        for offset in 0..5 {
+            assert_eq!(produce(&leader, "t", -1, crate::compaction::keyed("k", Some("v"))).await, Ok(offset));
+        }
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        assert_eq!(crate::support::transactions::read(&cluster, &[2], "t").await.len(), 5);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn a_compacted_topic_is_not_tiered() {
     run(async {
         let cluster = Cluster::start_configured(1, 1, TIERED).await;
