@@ -161,6 +161,7 @@ fn check_config_changes(kills: bool) -> Result<()> {
         operator.check(&format!("trash restore {name}"), 0, "restored 90 records")?;
         operator.check_records(&[name], records)?;
     }
+    operator.check("trash restore events --as __share_group_state", 1, "internal topic")?;
     operator.check("trash restore events", 0, "into the new topic events-restored")?;
     operator.check_records(&["events", "events-restored"], &events)?;
     operator.await_healthy()?;

@@ -188,6 +188,10 @@ fn restore_topic(view: &ControllerView<'_>, plan: &RestorePlan) -> Result<Vec<Me
             create_topics::CreateTopicError::RegistryInTrash,
         ));
     }
+    if plan.target != plan.topic && model::is_internal_topic(&plan.target) {
+        let message = format!("Records cannot be restored into the internal topic '{}'.", plan.target);
+        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+    }
     let topic_id = new_topic_id(view, &plan.target, continued)?;
     let origin = TopicOrigin {
         topic: plan.topic.clone(),
