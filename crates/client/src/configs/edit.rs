@@ -58,13 +58,21 @@ pub fn can_delete_records(key: &str, before: Option<&str>, after: Option<&str>) 
         value?.trim().parse::<i64>().ok().map(|it| u64::try_from(it).unwrap_or(u64::MAX))
     };
     let is = |value: Option<&str>, word| value.is_some_and(|it| it.trim().eq_ignore_ascii_case(word));
-    match key.strip_prefix("log.").unwrap_or(key) {
+    let key = key.strip_prefix("log.").unwrap_or(key);
+    match key.strip_prefix("cleaner.").unwrap_or(key) {
         _ if after.is_some() && after == before => false,
-        "retention.ms" | "retention.bytes" | "trash.retention.ms" => match limit(after) {
+        "retention.ms"
+        | "retention.bytes"
+        | "trash.retention.ms"
+        | "min.compaction.lag.ms"
+        | "delete.retention.ms" => match limit(after) {
             Some(after) => after < limit(before).unwrap_or(u64::MAX),
             None => true,
         },
         "cleanup.policy" => true,
+        // Larger batches displace older records under `retention.bytes`.
+        "compression.type" => after.is_none() || is(after, "producer") || is(after, "uncompressed"),
+        "message.timestamp.type" => !is(before, "CreateTime") && !is(after, "LogAppendTime"),
         "remote.storage.enable" => !is(before, "false") && !is(after, "true"),
         "unclean.leader.election.enable" | "remote.log.delete.on.disable" => is(after, "true"),
         _ => false,
@@ -106,6 +114,13 @@ mod tests {
         check(SUBTRACT, "cleanup.policy=delete", Some("compact"), false);
         check(SET, "remote.storage.enable=false", Some("true"), true);
         check(SET, "remote.storage.enable=true", Some("false"), false);
+        check(DELETE, "min.compaction.lag.ms=", Some("6"), true);
+        check(SET, "log.cleaner.delete.retention.ms=5", Some("6"), true);
+        check(SET, "delete.retention.ms=7", Some("6"), false);
+        check(DELETE, "compression.type=", Some("zstd"), true);
+        check(SET, "compression.type=zstd", Some("producer"), false);
+        check(DELETE, "message.timestamp.type=", Some("LogAppendTime"), true);
+        check(SET, "message.timestamp.type=LogAppendTime", Some("CreateTime"), false);
         check(SET, "segment.ms=5", Some("6"), false);
     }
 }
