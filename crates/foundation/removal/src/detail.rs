@@ -34,16 +34,19 @@ pub enum DetailFlag {
     Unlisted,
     /// A mirror's source had kept the records far beyond the retention of the copy.
     Overdue,
+    /// Timestamps in seconds let compaction remove the records before their lag had passed.
+    Seconds,
 }
 
 impl DetailFlag {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::ConfigFile,
         Self::Requested,
         Self::UploadUnknown,
         Self::UploadIncomplete,
         Self::Unlisted,
         Self::Overdue,
+        Self::Seconds,
     ];
 
     fn stored_suffix(self) -> &'static str {
@@ -54,6 +57,7 @@ impl DetailFlag {
             Self::UploadIncomplete => " [upload-incomplete]",
             Self::Unlisted => " [unlisted]",
             Self::Overdue => " [overdue]",
+            Self::Seconds => " [seconds]",
         }
     }
 }

@@ -19,4 +19,4 @@ pub use eviction::{EvictionEvidence, EvictionRank, TrashedRecords};
 pub use proposal::{
     Evidence, FollowerRules, Proposal, Protection, Reason, RemoteCopy, Retention, Truncation,
 };
-pub use retention::{Arrivals, PLAUSIBLE_RETENTION_MIN, Records, RetentionLimits, is_older};
+pub use retention::{Arrivals, PLAUSIBLE_RETENTION_MIN, Records, RetentionLimits, is_in_seconds, is_older};

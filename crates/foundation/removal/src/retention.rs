@@ -74,7 +74,7 @@ impl RetentionLimits {
     pub(crate) fn plausible_for(&self, records: &Records) -> Self {
         let is_plausible = |age: &Duration| {
             *age >= PLAUSIBLE_RETENTION_MIN
-                && !TIMESTAMPS_IN_SECONDS.contains(&records.newest.get())
+                && !is_in_seconds(records.newest)
                 && !records.arrived.is_some_and(|arrived| is_late(records.newest, arrived, *age))
         };
         Self { age: self.age.filter(is_plausible), bytes: self.bytes.filter(|bytes| *bytes >= BYTES_MIN) }
@@ -203,6 +203,11 @@ fn resolution_ms(age: Duration) -> i64 {
 #[inline]
 fn tolerance_ms(age: Duration) -> i64 {
     resolution_ms(age).clamp(TOLERANCE_MS_MIN, TOLERANCE_MS_MAX).min(millis(age) / 2)
+}
+
+/// Whether a producer has most likely set a timestamp in seconds instead of milliseconds.
+pub fn is_in_seconds(timestamp: Timestamp) -> bool {
+    TIMESTAMPS_IN_SECONDS.contains(&timestamp.get())
 }
 
 /// Whether more than `age` has passed between `time` and `now`.

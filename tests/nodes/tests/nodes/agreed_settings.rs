@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use disk::{Disk, OpenMode};
 use model::{LeaderEpoch, Offset, Timestamp};
+use private_rpc::diagnosis::SECONDS_DETAIL;
 use private_rpc::operations::DescribeNode;
 use records::batch::{BatchBuilder, NewRecord};
 use tokio::time::sleep;
@@ -349,6 +350,45 @@ fn compaction_with_a_lag_uses_the_trash_for_timestamps_of_the_wrong_type_without
         let entries = trash::describe(&cluster.client(1).await).await.join(", ");
         assert!(entries.starts_with("1 compaction-changed 0.."), "{entries}");
     });
+}
+
+#[test]
+fn compaction_within_its_lag_by_timestamps_in_seconds_uses_the_trash_and_is_reported() {
+    for (timestamp, lag, is_reported) in
+        [(1_700_000_000, "120000", true), (1_700_000_000, "0", false), (5, "120000", false)]
+    {
+        run(async {
+            let configs = [
+                ("cleanup.policy", "compact"),
+                ("internal.segment.bytes", "100"),
+                ("min.compaction.lag.ms", lag),
+            ];
+            let cluster = start_without_append_time(&configs, 0).await;
+            let client = cluster.client(1).await;
+            for offset in 0..3 {
+                let (mut builder, mut bytes) =
+                    (BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0)), Vec::new());
+                let timestamp = Timestamp::new(timestamp);
+                builder.push(&NewRecord {
+                    key: Some(b"k"),
+                    value: Some(b"v"),
+                    timestamp,
+                    ..NewRecord::default()
+                });
+                builder.finish(&mut bytes).expect("it is not compressed");
+                assert_eq!(produce(&client, "t", -1, bytes.into()).await, Ok(offset));
+            }
+            sleep(Duration::from_secs(90)).await;
+            assert_eq!(read(&cluster, &[1], "t").await.len(), 2);
+            let facts = client.invoke(DescribeNode {}).await.expect("the facts");
+            let reported = facts.records.expect("it is a broker").trash;
+            assert_eq!(
+                reported.iter().any(|it| it.detail == SECONDS_DETAIL),
+                is_reported,
+                "{timestamp} {lag}"
+            );
+        });
+    }
 }
 
 #[test]

@@ -15,9 +15,11 @@ pub fn is_reported(
     detail: &Detail,
     current: Option<RetentionLimits>,
 ) -> bool {
+    // Kafka Streams sets the retention and copies the timestamps of its input, so an operator has nothing to fix.
+    let is_of_streams = STREAMS_SUFFIXES.into_iter().any(|it| topic.ends_with(it));
     match cause {
-        // Kafka Streams sets the retention and copies the timestamps of its input, so an operator has nothing to fix.
-        TrashCause::ExpiredOnArrival => !STREAMS_SUFFIXES.into_iter().any(|it| topic.ends_with(it)),
+        TrashCause::ExpiredOnArrival => !is_of_streams,
+        TrashCause::CompactionChanged if detail.flag == Some(DetailFlag::Seconds) => !is_of_streams,
         TrashCause::FollowedLeader => detail.flag == Some(DetailFlag::UploadIncomplete),
         TrashCause::RetentionChanged if detail.flag == Some(DetailFlag::Overdue) => true,
         TrashCause::CompactionChanged => detail.flag == Some(DetailFlag::ConfigFile),

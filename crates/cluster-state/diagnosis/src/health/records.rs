@@ -5,7 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::TrashCause;
-use private_rpc::diagnosis::{OpenTransaction, ReplicaFault, RetainedLog, TrashEntry, fault_kind};
+use private_rpc::diagnosis::{
+    OpenTransaction, ReplicaFault, RetainedLog, SECONDS_DETAIL, TrashEntry, fault_kind,
+};
 
 use crate::health::log_starts::is_served;
 use crate::health::observation::{ClusterObservation, CommitBeyondEnd, NodeObservation};
@@ -392,11 +394,11 @@ fn check_trash(
     entries: &[TrashEntry],
     report: &mut HealthReport,
 ) {
-    let mut by_cause: BTreeMap<&str, Vec<&TrashEntry>> = BTreeMap::new();
+    let mut by_cause: BTreeMap<(&str, bool), Vec<&TrashEntry>> = BTreeMap::new();
     for entry in entries.iter().filter(|it| !is_served(cluster, node, it)) {
-        by_cause.entry(&entry.cause).or_default().push(entry);
+        by_cause.entry((&entry.cause, entry.detail == SECONDS_DETAIL)).or_default().push(entry);
     }
-    for (cause, entries) in by_cause {
+    for ((cause, _), entries) in by_cause {
         if cause == TrashCause::ClockInDoubt.name()
             && let Some(note) =
                 downtime_note(cluster, node, &entries).or_else(|| timely_note(cluster, node.id, &entries))
@@ -447,7 +449,10 @@ fn trash_problem(cause: &str) -> (&'static str, &'static str) {
 
 fn report_trash(id: i32, cause: &str, entries: &[&TrashEntry], report: &mut HealthReport) {
     let is_compaction = cause == TrashCause::CompactionChanged.name();
-    let (code, origin) = trash_problem(cause);
+    let (code, origin) = match entries[0].detail == SECONDS_DETAIL {
+        true => ("records-expired-on-arrival", "records that were compacted within min.compaction.lag.ms"),
+        false => trash_problem(cause),
+    };
     let message = format!("broker {id} has {origin} in its trash: {}", partition_sizes(entries));
     let is_one_topic = entries.iter().all(|it| it.topic == entries[0].topic);
     let (topic, cause) = (
@@ -455,6 +460,10 @@ fn report_trash(id: i32, cause: &str, entries: &[&TrashEntry], report: &mut Heal
         text::quoted(cause),
     );
     let restore = match code {
+        "records-expired-on-arrival" if is_compaction => format!(
+            "Make the producers send timestamps in milliseconds instead of seconds. To get the records back, run \
+             `kastle trash restore {topic} --cause {cause} --as NEW_TOPIC`"
+        ),
         "records-expired-on-arrival" => format!(
             "Check the units of retention.ms and retention.bytes, and that producers send current timestamps in \
              milliseconds. To get the records back, raise the retention (to -1 for wrong timestamps), and run \

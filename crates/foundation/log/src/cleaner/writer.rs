@@ -52,6 +52,8 @@ pub struct SourceFacts {
     pub(crate) has_legacy: bool,
     /// The latest modification time of those that have a batch with its producer's timestamps.
     pub create_time_written: Option<Timestamp>,
+    /// Whether the timestamp of any such batch is in seconds.
+    pub has_seconds: bool,
     /// The offset after the last tombstone or marker that is omitted because of its age, or 0.
     pub tombstone_end: Offset,
 }

@@ -17,7 +17,8 @@ use log::cleaner::{
 };
 use log::deletion_hold::DeletionKind;
 use model::{AgreedTime, Offset, Timestamp, TrashCause};
-use removal::{Proposal, Reason, decide, is_older};
+use private_rpc::diagnosis::SECONDS_DETAIL;
+use removal::{DetailFlag, Proposal, Reason, decide, is_older};
 use tokio::time::Instant;
 
 use crate::integrity::verify_unlisted;
@@ -204,18 +205,26 @@ fn begin(
     log.begin_cleaning(&cleanable, &adjusted, limits, time.confirmed).map(|pass| Some((pass, rules)))
 }
 
-/// Returns a reason if only the producers' timestamps put the replaced records beyond `min.compaction.lag.ms`.
-fn early_compaction(state: &PartitionState, cleaned: &CleanedSegment, now: Timestamp) -> Option<Reason> {
+/// Returns a reason if only the producers' timestamps put the replaced records beyond `min.compaction.lag.ms`, and those are in
+/// seconds or may be of the wrong type.
+fn early_compaction(
+    state: &PartitionState,
+    cleaned: &CleanedSegment,
+    now: Timestamp,
+    is_type_in_doubt: bool,
+) -> Option<Reason> {
     let (log, lag) = (state.log.as_ref()?, state.settings.topic.compaction_lag_min);
     let (end, age) = (log.replaced_end(cleaned)?, state.settings.arrival_retention()?);
     // Kafka and release 0.4 note no arrivals.
     let is_recent = cleaned.facts.create_time_written.is_some_and(|it| !is_older(it, now, lag));
-    (!lag.is_zero() && (is_recent || log.arrivals().has_recent(end, lag, now, age))).then(|| {
-        Reason::new(
-            TrashCause::CompactionChanged,
-            "compacted by the producers' timestamps, but not by LogAppendTime",
-        )
-    })
+    if lag.is_zero() || !(is_recent || log.arrivals().has_recent(end, lag, now, age)) {
+        return None;
+    }
+    let reason = |text| Reason::new(TrashCause::CompactionChanged, text);
+    if cleaned.facts.has_seconds {
+        return Some(reason(SECONDS_DETAIL).with_flag(DetailFlag::Seconds));
+    }
+    is_type_in_doubt.then(|| reason("compacted by the producers' timestamps, but not by LogAppendTime"))
 }
 
 /// Swaps in a cleaned segment, unless the log or its `rules` have changed. Returns false if the old segments
@@ -249,8 +258,8 @@ fn swap(
         });
         let evidence = plane.evidence(Some(partition.key.0));
         let change = change.or_else(|| {
-            state.settings.early_expiry(&published.image)?;
-            early_compaction(&state, &cleaned, evidence.time.confirmed)
+            let is_type_in_doubt = state.settings.early_expiry(&published.image).is_some();
+            early_compaction(&state, &cleaned, evidence.time.confirmed, is_type_in_doubt)
         });
         let Ok(disposal) = decide(Proposal::Compaction { change: change.as_ref() }, &evidence).disposal()
         else {
