@@ -426,6 +426,37 @@ fn a_broker_that_returns_after_the_period_of_a_command_does_not_blame_its_file()
 }
 
 #[test]
+fn a_stricter_config_from_a_backup_of_the_only_controllers_metadata_is_reported() {
+    const PERIOD: &str = "log.trash.retention.ms=100000\n";
+    // The first command is a past or a recent change at the startup.
+    for seconds in [150, 1] {
+        run(async {
+            let mut cluster = start_with_table(PERIOD).await;
+            configure(&cluster.client(1).await, 2, "table", "retention.ms", "900000").await;
+            sleep(Duration::from_secs(seconds)).await;
+            assert_eq!(stricter_files(&restart_with(&mut cluster, PERIOD).await).await, [""; 0]);
+            cluster.stop(1).await;
+            // The broker has seen a later command, which its metadata lacks.
+            let (disk, path) = (cluster.disk(1), Path::new("/data/kastle-deletion-settings"));
+            let history = String::from_utf8(disk::read_file(disk, path, 1 << 20).expect("it exists"));
+            let history = history.expect("it is text").replace(" 900000,", " 9000000000,");
+            disk::write_atomically(disk, path, history.as_bytes()).expect("no fault");
+            cluster.boot(1).await;
+            sleep(Duration::from_secs(10)).await;
+            let client = cluster.client(1).await;
+            assert_eq!(
+                stricter_files(&client).await,
+                ["retention.ms=900000, before: retention.ms=9000000000"]
+            );
+            configure(&client, 2, "table", "retention.ms", "9000000000").await;
+            sleep(Duration::from_secs(2)).await;
+            assert_eq!(stricter_files(&client).await, [""; 0]);
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
 fn a_command_that_unsets_the_compaction_does_not_wait_for_another_change_of_the_file() {
     run(async {
         let mut cluster = start_with_table("").await;

@@ -26,7 +26,10 @@ impl MetadataApplier {
         let are_new = self.plane.progress.borrow().has_caught_up;
         self.infer_basis(id, &settings).await;
         if !are_new {
-            self.plane.trash.history.add_existing(id, &settings);
+            let options = &self.plane.options;
+            let is_only_controller = options.config.roles.is_controller()
+                && self.versioned.image.controllers().all(|it| it.id == options.node);
+            self.plane.trash.history.add_existing(id, &settings, is_only_controller);
         }
         self.plane.trash.observe(id, &settings);
         for partition in self.plane.partitions_of(id) {

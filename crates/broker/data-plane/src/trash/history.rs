@@ -14,7 +14,7 @@
 //! TOPIC_ID 604800000,-1,-1,-1 3:500,1:-                       the past rules, and each partition's end epoch and offset
 //! TOPIC_ID basis false,gzip:-1                                the configs on which the retention limits depend
 //! TOPIC_ID codec gzip                                         the codec of the newest batches before a recent upgrade from 0.4
-//! TOPIC_ID files -1,-1,-1,-1 false,lz4:9 false 1700000000000  the settings before a change of the files, and its time
+//! TOPIC_ID files -1,-1,-1,-1 false,lz4:9 0 1700000000000      the settings before a change of the files, and its time
 //! TOPIC_ID unreported                                         a config file made a change, and no entry shows it yet
 //! unconfirmed                                                 the config file is new, and no agreement confirms it
 //! ```
@@ -41,7 +41,7 @@ use removal::{Detail, DetailFlag, Protection};
 
 use crate::settings::TopicSettings;
 pub use crate::trash::history::basis::PeerComparison;
-use crate::trash::history::file_change::{FileChange, SettingsBeforeFiles};
+use crate::trash::history::file_change::{FileChange, Observed, SettingsBeforeFiles};
 use crate::trash::history::rules::Rules;
 
 const FILE_NAME: &str = "kastle-deletion-settings";
@@ -107,6 +107,8 @@ struct HistoryState {
     /// are compared with it.
     earlier_codecs: BTreeMap<TopicId, (Codec, Millis)>,
     peer_compression: PeerComparison,
+    /// Whether this node was the only controller at its startup.
+    is_only_controller: bool,
     is_dirty: bool,
 }
 
@@ -167,8 +169,13 @@ impl HistoryState {
         settings: &TopicSettings,
     ) -> TrashCause {
         self.is_dirty = true;
-        let before = |rules| SettingsBeforeFiles::replaced_by(rules, basis.clone(), settings);
-        let is_needed = before(history.current).is_needed(settings, history.is_from_file);
+        let observed = match (history.is_from_file, self.is_only_controller) {
+            (false, _) => Observed::WhileRunning,
+            (true, false) => Observed::AtStartup,
+            (true, true) => Observed::AtClusterStartup,
+        };
+        let before = |rules| SettingsBeforeFiles::replaced_by(rules, basis.clone(), settings, observed);
+        let is_needed = before(history.current).is_needed(settings, observed);
         if is_needed {
             // The correction of this change must not hide a recent one that only the metadata has.
             let follows_files = history.change.0 == TrashCause::NodeConfigChanged;
@@ -289,8 +296,9 @@ impl SettingsHistory {
 
     /// Notes a topic that existed before this broker started. Without a history, as on a new disk, the broker cannot tell
     /// whether its file deletes more than the others' do. After a migration, the deletion hold covers that.
-    pub fn add_existing(&self, topic: TopicId, settings: &TopicSettings) {
+    pub fn add_existing(&self, topic: TopicId, settings: &TopicSettings, is_only_controller: bool) {
         let (now, mut state) = (self.clock.now(), self.lock());
+        state.is_only_controller = is_only_controller;
         if state.topics.contains_key(&topic) {
             return;
         }

@@ -174,8 +174,9 @@ fn check_stricter_files(cluster: &ClusterObservation, report: &mut HealthReport)
             &Vec::from_iter(brokers),
             format!("a recent change of the config files removes more records ({change}) from: {topics}"),
             "if it was a mistake, correct the file on every broker that has it, and restart them. Another compression or \
-             timestamp type counts as a new limit. Otherwise this report ends after log.trash.retention.ms, or when you \
-             set the changed key to the same value, as a config of the topic or as a cluster-wide default",
+             timestamp type counts as a new limit. If the metadata is from a backup, set the lost configs again. Otherwise \
+             this report ends after log.trash.retention.ms, or when you set the changed key to the same value, as a config \
+             of the topic or as a cluster-wide default",
         );
     }
 }

@@ -6,6 +6,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use config::TopicConfig;
 use config::retention_basis::RetentionBasis;
 use log::RetentionLimits;
 use log::deletion_hold::DeletionKind;
@@ -31,10 +32,28 @@ pub struct FileChange {
 pub(super) struct SettingsBeforeFiles {
     rules: Rules,
     basis: RetentionBasis,
-    /// Whether the policy may have lacked `delete`, so that the limits of the topic had no effect.
-    may_lack_delete: bool,
+    confirmation: Confirmation,
     /// The cluster's time after the last change, once it is known. Unlike the broker's uptime, a restart does not reset it.
     since: Option<Timestamp>,
+}
+
+/// The dynamic config that shows that an operator wants a stricter retention limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Confirmation {
+    Limit,
+    /// The policy may have lacked `delete`, so that a limit of the topic had no effect.
+    Policy,
+    /// The dynamic configs have changed without a command, as when the metadata is restored from a backup.
+    Nothing,
+}
+
+/// The circumstances in which a broker sees a stricter setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Observed {
+    WhileRunning,
+    AtStartup,
+    /// At the startup of the only controller, so that no command can have run meanwhile.
+    AtClusterStartup,
 }
 
 impl FileChange {
@@ -85,34 +104,44 @@ impl fmt::Display for FileChange {
 
 impl SettingsBeforeFiles {
     pub fn new(rules: Rules, basis: RetentionBasis) -> Self {
-        let may_lack_delete = rules.compacts() && !rules.has_retention();
-        Self { rules, basis, may_lack_delete, since: None }
+        let only_compacts = rules.compacts() && !rules.has_retention();
+        let confirmation = if only_compacts { Confirmation::Policy } else { Confirmation::Limit };
+        Self { rules, basis, confirmation, since: None }
     }
 
-    /// Like [`Self::new`], at the change to `settings`. A limit that a command has set by then confirms nothing.
-    pub fn replaced_by(rules: Rules, basis: RetentionBasis, settings: &TopicSettings) -> Self {
-        let has_dynamic_limit =
-            [AGE, SIZE].iter().any(|it| settings.is_limit_dynamic(DeletionKind::ALL[*it]));
-        let before = Self::new(rules, basis);
-        Self {
-            may_lack_delete: before.may_lack_delete || (!rules.has_retention() && has_dynamic_limit),
-            ..before
+    /// Like [`Self::new`], at the change to `settings`. A config that was already set by then confirms nothing.
+    pub fn replaced_by(
+        rules: Rules,
+        basis: RetentionBasis,
+        settings: &TopicSettings,
+        observed: Observed,
+    ) -> Self {
+        let mut before = Self::new(rules, basis);
+        if !rules.has_retention()
+            && [AGE, SIZE].iter().any(|it| settings.is_limit_dynamic(DeletionKind::ALL[*it]))
+        {
+            before.confirmation = Confirmation::Policy;
         }
+        if observed == Observed::AtClusterStartup && before.is_confirmed(settings) {
+            before.confirmation = Confirmation::Nothing;
+        }
+        before
     }
 
     /// Whether the files may have replaced these settings by stricter ones, and the metadata does not show all of that.
-    pub fn is_needed(&self, settings: &TopicSettings, is_startup: bool) -> bool {
-        match &settings.before_files {
-            Some(recorded) => {
-                self.has_other_policy(settings) && Rules(recorded.deletion_limits()).keep_as_much(self.rules)
-            }
-            None => {
-                is_startup
-                    && settings.earlier.is_none()
-                    && settings.past.as_ref().is_none_or(|it| it.is_from_files)
-                    && !Rules::of(settings).keep_as_much(self.unconfirmed(settings))
-            }
+    pub fn is_needed(&self, settings: &TopicSettings, observed: Observed) -> bool {
+        let covers = |recorded: &TopicConfig| Rules(recorded.deletion_limits()).keep_as_much(self.rules);
+        if settings.before_files.as_ref().is_some_and(covers) {
+            return self.has_other_policy(settings);
         }
+        let may_be_by_command = match observed {
+            Observed::WhileRunning => true,
+            Observed::AtStartup => settings.past.as_ref().is_some_and(|it| !it.is_from_files),
+            Observed::AtClusterStartup => false,
+        };
+        !may_be_by_command
+            && !settings.earlier.as_ref().is_some_and(|(recorded, _)| covers(recorded))
+            && !self.is_confirmed(settings)
     }
 
     /// Starts the period again, for a further change.
@@ -140,11 +169,19 @@ impl SettingsBeforeFiles {
 
     /// Whether the files have been corrected. The metadata records the correction of a policy as another change.
     fn is_restored(&self, settings: &TopicSettings) -> bool {
-        !self.has_other_policy(settings) && Rules::of(settings).keep_as_much(self.unconfirmed(settings))
+        !self.has_other_policy(settings) && self.is_confirmed(settings)
+    }
+
+    /// Whether only dynamic configs make `settings` stricter than these.
+    fn is_confirmed(&self, settings: &TopicSettings) -> bool {
+        Rules::of(settings).keep_as_much(self.unconfirmed(settings))
     }
 
     /// Returns the earlier rules, except for those that a dynamic config has replaced.
     fn unconfirmed(&self, settings: &TopicSettings) -> Rules {
+        if self.confirmation == Confirmation::Nothing {
+            return self.rules.lifted(self.rules.new_limits(&self.basis, settings));
+        }
         let (current, is_policy_dynamic) = (Rules::of(settings), settings.is_policy_dynamic());
         let mut are_new = self.rules.new_limits(&self.basis, settings);
         are_new[SIZE] &= !(is_policy_dynamic && self.has_other_policy(settings));
@@ -156,7 +193,9 @@ impl SettingsBeforeFiles {
             let is_limit_dynamic = settings.is_limit_dynamic(DeletionKind::ALL[kind]);
             match kind {
                 AGE | SIZE => {
-                    is_limit_dynamic && !are_new[kind] && (is_policy_dynamic || !self.may_lack_delete)
+                    is_limit_dynamic
+                        && !are_new[kind]
+                        && (is_policy_dynamic || self.confirmation == Confirmation::Limit)
                 }
                 _ if self.rules.compacts() => is_limit_dynamic,
                 _ => is_policy_dynamic,
@@ -182,15 +221,17 @@ impl SettingsBeforeFiles {
 
     pub fn encode(&self, topic: TopicId) -> String {
         let since = self.since.map_or_else(|| "-".to_owned(), |it| it.get().to_string());
-        format!("{topic}{INFIX}{} {} {} {since}\n", self.rules.encode(), self.basis, self.may_lack_delete)
+        format!("{topic}{INFIX}{} {} {} {since}\n", self.rules.encode(), self.basis, self.confirmation as u8)
     }
 
     pub fn decode(line: &str) -> Option<(TopicId, Self)> {
         let (id, text) = line.split_once(INFIX)?;
-        let [rules, basis, may_lack_delete, since] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
+        let [rules, basis, confirmation, since] = text.split(' ').collect::<Vec<_>>().try_into().ok()?;
         let (rules, basis) = (Rules::decode(rules)?, RetentionBasis::parse(basis)?);
         let since = since.parse().ok().filter(|it| *it > 0).map(Timestamp::new);
-        Some((id.parse().ok()?, Self { rules, basis, may_lack_delete: may_lack_delete.parse().ok()?, since }))
+        let confirmations = [Confirmation::Limit, Confirmation::Policy, Confirmation::Nothing];
+        let confirmation = *confirmations.get(confirmation.parse::<usize>().ok()?)?;
+        Some((id.parse().ok()?, Self { rules, basis, confirmation, since }))
     }
 
     /// Combines the copies of two log directories: the laxest retention, with compaction if either has it.
@@ -198,7 +239,7 @@ impl SettingsBeforeFiles {
         let mut rules = self.rules.laxest(other.rules);
         rules.0[LAG] = rules.0[LAG].or(self.rules.0[LAG]).or(other.rules.0[LAG]);
         let since = self.since.zip(other.since).map(|(one, two)| one.max(two));
-        let may_lack_delete = self.may_lack_delete || other.may_lack_delete;
-        Self { rules, basis: self.basis.laxest(&other.basis), may_lack_delete, since }
+        let confirmation = self.confirmation.max(other.confirmation);
+        Self { rules, basis: self.basis.laxest(&other.basis), confirmation, since }
     }
 }
