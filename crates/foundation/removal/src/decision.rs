@@ -6,7 +6,7 @@ use model::{MetadataStatus, SHARE_GROUPS_TOPIC, Timestamp, TrashCause, is_plante
 
 use crate::detail::DetailFlag;
 use crate::proposal::{Evidence, FollowerRules, Proposal, Reason, RemoteCopy, Retention, Truncation};
-use crate::retention::{Records, RetentionLimits, is_older};
+use crate::retention::{Records, RetentionLimits, is_in_seconds, is_older};
 
 /// Kafka Streams deletes the records of these topics as soon as it has processed them.
 const REPARTITION_SUFFIX: &str = "-repartition";
@@ -208,7 +208,9 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
         return RETAIN;
     }
     if !plausible.remove(records, time.presumed) && !is_arrival_in_doubt && !records.were_current(time) {
-        return exceeded(TrashCause::ExpiredOnArrival, "exceeded on arrival");
+        let reason = Reason::new(TrashCause::ExpiredOnArrival, "exceeded on arrival").with_limits(limits);
+        let has_seconds = is_in_seconds(records.newest);
+        return Decision::Trash(if has_seconds { reason.with_flag(DetailFlag::Seconds) } else { reason });
     }
     if !plausible.remove(records, time.confirmed) {
         return clock_in_doubt(settled);

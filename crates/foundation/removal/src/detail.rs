@@ -34,7 +34,7 @@ pub enum DetailFlag {
     Unlisted,
     /// A mirror's source had kept the records far beyond the retention of the copy.
     Overdue,
-    /// Timestamps in seconds let compaction remove the records before their lag had passed.
+    /// Timestamps in seconds let retention or compaction remove the records early.
     Seconds,
 }
 

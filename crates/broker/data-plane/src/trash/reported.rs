@@ -15,11 +15,10 @@ pub fn is_reported(
     detail: &Detail,
     current: Option<RetentionLimits>,
 ) -> bool {
-    // Kafka Streams sets the retention and copies the timestamps of its input, so an operator has nothing to fix.
-    let is_of_streams = STREAMS_SUFFIXES.into_iter().any(|it| topic.ends_with(it));
     match cause {
-        TrashCause::ExpiredOnArrival => !is_of_streams,
-        TrashCause::CompactionChanged if detail.flag == Some(DetailFlag::Seconds) => !is_of_streams,
+        _ if detail.flag == Some(DetailFlag::Seconds) => true,
+        // Kafka Streams sets the retention and copies the timestamps of its input, so an operator has nothing to fix.
+        TrashCause::ExpiredOnArrival => !STREAMS_SUFFIXES.into_iter().any(|it| topic.ends_with(it)),
         TrashCause::FollowedLeader => detail.flag == Some(DetailFlag::UploadIncomplete),
         TrashCause::RetentionChanged if detail.flag == Some(DetailFlag::Overdue) => true,
         TrashCause::CompactionChanged => detail.flag == Some(DetailFlag::ConfigFile),
@@ -41,10 +40,22 @@ fn retains_more(current: RetentionLimits, applied: RetentionLimits) -> bool {
 mod tests {
     use std::time::Duration;
 
-    use model::TrashCause::{Expired, Unconfirmed};
+    use model::TrashCause::{Expired, ExpiredOnArrival, Unconfirmed};
     use removal::{Detail, DetailFlag, Reason, RetentionLimits};
 
     use super::is_reported;
+
+    #[test]
+    fn the_expiry_on_arrival_in_a_changelog_is_reported_only_for_timestamps_in_seconds() {
+        let reason = Reason::new(ExpiredOnArrival, "");
+        assert!(!is_reported("t-changelog", ExpiredOnArrival, &reason.detail, None));
+        assert!(is_reported(
+            "t-changelog",
+            ExpiredOnArrival,
+            &reason.with_flag(DetailFlag::Seconds).detail,
+            None
+        ));
+    }
 
     #[test]
     fn unconfirmed_and_unagreed_limits_are_reported_once_the_topic_retains_more() {
