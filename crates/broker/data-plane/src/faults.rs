@@ -21,6 +21,7 @@ use crate::integrity::requested::verify_sample;
 use crate::partitions::faults::RetentionWait;
 use crate::partitions::partition::{PartitionKey, PartitionState};
 use crate::partitions::plane::PlaneState;
+use crate::settings;
 
 /// The time by which a producer's clock may be ahead without a report.
 const TIMESTAMP_AHEAD_MAX_MS: i64 = 60_000;
@@ -172,6 +173,14 @@ impl DataPlane {
             Some(ReplicaFault { partition, path, kind, error, resume_offset: None })
         });
         faults.collect()
+    }
+
+    /// Like [`Self::stricter_files`], for the defaults themselves. A later topic, or the removal of a topic config, applies them.
+    pub fn stricter_defaults(&self) -> Option<String> {
+        let (options, metadata) = (&self.plane.options, self.plane.options.published.get());
+        let layers = settings::layers(&metadata.image, options.node, &options.config.file);
+        settings::stricter_defaults(&metadata.image, &layers)
+            .filter(|_| !self.plane.trash.retention().is_zero())
     }
 
     /// Returns the open transactions of the partitions that this broker leads. Those that delay the most records

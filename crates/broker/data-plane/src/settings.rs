@@ -526,6 +526,22 @@ impl SettingsResolver {
     }
 }
 
+/// Describes the defaults of topics that config files have recently made stricter, whether or not a topic uses them.
+pub fn stricter_defaults(image: &Image, layers: &Layers<'_>) -> Option<String> {
+    const POLICY_KEY: &str = "cleanup.policy";
+    let change = image.settings().earlier(SettingsImage::DEFAULTS)?;
+    let mut laxer = uniform::laxer_defaults(&replaced_by_files(change, &Overrides::new(), layers), layers);
+    // Only the history of a topic tells the correction of a policy from another change.
+    let inherits_policy = |topic: &metadata::Topic| {
+        image
+            .configs(&ConfigResource::topic(topic.name.as_str()))
+            .is_none_or(|it| !it.contains_key(POLICY_KEY))
+    };
+    laxer.retain(|key, _| key != POLICY_KEY || !image.topics().any(inherits_policy));
+    let values: Vec<String> = laxer.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    (!values.is_empty()).then(|| format!("before: {}", values.join(" ")))
+}
+
 /// Returns the earlier values of the keys that config files may have changed, and that no dynamic config sets for the topic.
 fn replaced_by_files(change: &EarlierSettings, overrides: &Overrides, layers: &Layers<'_>) -> Overrides {
     let mut values = SettingValue::by_key(&change.values);

@@ -6,7 +6,7 @@
 //!
 //! Brokers of different releases report values to one controller, so the text of a released value never changes.
 
-use config_types::Overrides;
+use config_types::{DeletionKind, Overrides};
 
 use crate::key::Scope;
 use crate::layers::{Layers, Source, broker_synonyms, canonical_text, first_canonical};
@@ -251,6 +251,24 @@ pub fn routine_values(
     }
     relax(&mut values, earlier_own.into_iter().flatten());
     values
+}
+
+/// Returns the `earlier` defaults of topics under which some topic would keep more records, by their topic keys.
+pub fn laxer_defaults(earlier: &Overrides, layers: &Layers<'_>) -> Overrides {
+    let none = Overrides::new();
+    let current = topic_values(&none, layers);
+    let mut laxer = current.clone();
+    relax(&mut laxer, earlier);
+    let is_limit = |key: &str| DeletionKind::ALL.iter().any(|it| it.topic_key() == key);
+    laxer.retain(|key, value| current[key] != *value && (is_limit(key) || key == "cleanup.policy"));
+    for (key, value) in earlier {
+        let previous = [(key.clone(), value.clone())].into();
+        let was_uncompressed = matches!(value.as_str(), "producer" | "uncompressed");
+        if !was_uncompressed && !retention_basis::lifted_by_defaults(&previous, &none, layers).is_empty() {
+            laxer.insert(retention_basis::topic_key(key).to_owned(), value.clone());
+        }
+    }
+    laxer
 }
 
 /// Returns the earlier `defaults` that apply to a topic with these `overrides`.

@@ -73,6 +73,7 @@ pub mod fault_kind {
     /// A stricter retention in the config files does not apply yet.
     pub const RETENTION_POSTPONED: i8 = 19;
     /// The config files have recently made the topic's retention or compaction stricter. One partition stands for all.
+    /// Without a topic, this concerns the defaults.
     pub const STRICTER_FILES: i8 = 20;
 }
 

@@ -395,6 +395,32 @@ fn a_stricter_file_is_reported_before_any_record_is_due_and_until_it_is_correcte
 }
 
 #[test]
+fn a_stricter_default_is_reported_although_no_topic_uses_it() {
+    for (line, expected) in [
+        ("log.retention.ms=-1", Some("before: retention.ms=-1")),
+        ("log.cleaner.min.compaction.lag.ms=9000", Some("before: min.compaction.lag.ms=9000")),
+        ("compression.type=zstd", Some("before: compression.type=zstd")),
+        ("log.message.timestamp.type=LogAppendTime", Some("before: message.timestamp.type=LogAppendTime")),
+        ("log.cleanup.policy=compact", Some("before: cleanup.policy=compact")),
+        ("log.retention.ms=900000", None),
+        ("compression.type=uncompressed", None),
+    ] {
+        run(async {
+            let mut cluster = start_with_table(&format!("{line}\n")).await;
+            configure(&cluster.client(1).await, 2, "table", "cleanup.policy", "delete").await;
+            configure(&cluster.client(1).await, 2, "table", "retention.ms", "-1").await;
+            let facts =
+                restart_with(&mut cluster, "").await.invoke(DescribeNode {}).await.expect("the facts");
+            let faults = facts.records.expect("it is a broker").faults;
+            let reported = faults.iter().filter(|it| it.kind == fault_kind::STRICTER_FILES);
+            let reported = Vec::from_iter(reported.map(|it| (it.topic.as_str(), it.error.as_str())));
+            assert_eq!(reported, Vec::from_iter(expected.map(|it| ("", it))), "{line}");
+            cluster.stop_all().await;
+        });
+    }
+}
+
+#[test]
 fn the_correction_of_a_policy_does_not_hide_an_earlier_change_of_the_file() {
     run(async {
         let mut cluster = start_with_table("log.retention.ms=-1\n").await;

@@ -167,8 +167,18 @@ fn check_stricter_files(cluster: &ClusterObservation, report: &mut HealthReport)
             topics.insert(fault.topic.clone());
         }
     }
+    // The defaults themselves matter only while no topic shows their change.
+    let is_of_defaults = |topics: &BTreeSet<String>| topics.contains("");
+    if !changes.values().all(|(_, topics)| is_of_defaults(topics)) {
+        changes.retain(|_, (_, topics)| !is_of_defaults(topics));
+    }
     for (change, (brokers, topics)) in changes {
-        let topics = text::some_of(&Vec::from_iter(topics));
+        let topics = match is_of_defaults(&topics) {
+            true => {
+                "any topic that uses these defaults later, until a cluster-wide default sets them".to_owned()
+            }
+            false => text::some_of(&Vec::from_iter(topics)),
+        };
         report.warn(
             (Check::Records, "config-file-became-stricter"),
             &Vec::from_iter(brokers),

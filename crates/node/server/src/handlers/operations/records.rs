@@ -49,6 +49,8 @@ pub(super) fn collect(context: &NodeContext, image: &Image) -> RecordFacts {
         *count += 1;
         *count <= ENTRIES_MAX
     });
+    let faults =
+        faults.chain(broker.data.stricter_defaults().map(|it| broker_fault(fault_kind::STRICTER_FILES, it)));
     let mut transactions = broker.data.open_transactions();
     // Their coordinators are at the source.
     transactions.retain(|open| image.mirror_of(open.partition.topic.as_str()).is_none());
@@ -74,12 +76,17 @@ pub(super) fn collect(context: &NodeContext, image: &Image) -> RecordFacts {
 
 /// Describes the wait of all replicas of a degraded broker. It names no topic, so [`ENTRIES_MAX`] omits none.
 fn degraded_wait(reason: &str) -> ReplicaFault {
+    broker_fault(fault_kind::REMOVAL_WAITING, format!("the broker is degraded: {reason}"))
+}
+
+/// Returns a fault that names no topic.
+fn broker_fault(kind: i8, error: String) -> ReplicaFault {
     ReplicaFault {
-        kind: fault_kind::REMOVAL_WAITING,
+        kind,
         topic: String::new(),
         partition: -1,
         path: String::new(),
-        error: format!("the broker is degraded: {reason}"),
+        error,
         resume_offset: -1,
         isr: Vec::new(),
     }
