@@ -40,7 +40,7 @@ async fn upgrade(cluster: &mut Cluster) {
 
 #[test]
 fn a_batch_with_another_codec_protects_the_older_records_even_if_it_is_not_the_newest_after_a_restart() {
-    for (codec, expected) in [(Codec::Gzip, ""), (Codec::None, "1 unconfirmed 0..1")] {
+    for (codec, expected) in [(Codec::Gzip, ""), (Codec::None, "1 node-config-changed 0..1")] {
         run(async {
             let mut cluster = Cluster::start_configured(1, 1, CHECK_INTERVAL).await;
             let client = cluster.client(1).await;
