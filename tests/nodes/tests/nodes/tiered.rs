@@ -515,10 +515,15 @@ fn corrupt_remote_segment_returns_an_error_instead_of_records() {
 }
 
 #[test]
-fn a_tiered_topic_does_not_inherit_compaction() {
+fn a_tiered_topic_that_inherits_compaction_keeps_all_records_and_frees_its_local_disk() {
     run(async {
         let file = format!("{TIERED}log.cleaner.backoff.ms=100\n").leak();
-        let configs = [("remote.storage.enable", "true"), ("internal.segment.bytes", "100")];
+        let configs = [
+            ("remote.storage.enable", "true"),
+            ("internal.segment.bytes", "100"),
+            ("local.retention.ms", "20000"),
+            ("retention.ms", "30000"),
+        ];
         let (cluster, client, leader, _) = start_tiered(2, file, &configs).await;
         configure(&client, 4, "", "log.cleanup.policy", "compact").await;
         tokio::time::sleep(Duration::from_secs(2)).await;
@@ -526,6 +531,7 @@ fn a_tiered_topic_does_not_inherit_compaction() {
             assert_eq!(produce(&leader, "t", -1, crate::compaction::keyed("k", Some("v"))).await, Ok(offset));
         }
         tokio::time::sleep(Duration::from_secs(60)).await;
+        wait_for_local_start(&leader, 5).await;
         assert_eq!(crate::support::transactions::read(&cluster, &[2], "t").await.len(), 5);
         cluster.stop_all().await;
     });

@@ -28,7 +28,7 @@ pub fn retain(
     let Some(loaded) = state.loaded_manifest().cloned() else { return Ok(0) };
     let TrashRules { mut retention, evidence, .. } = TrashRules::of(plane, partition, state);
     let (local, unverified, wall) = (local_retention(state), first_unverified(state), evidence.time.presumed);
-    let (deletes, committed) = (state.settings.topic.cleanup.delete, state.replica.high_watermark());
+    let committed = state.replica.high_watermark();
     retention.uploads_promptly = uploads_promptly(plane, state);
     let (total, purged_end) = (remote_retention(state), removal_facts::purged_end(state));
     // The followers would drop their copies too.
@@ -44,10 +44,7 @@ pub fn retain(
         Some(reason) => log.advance_start_offset(deleted, &Disposal::Trash(reason))?,
         None => plane.follow_leader_start(partition, (log, &state.settings), deleted, purged_end)?,
     }
-    if !deletes {
-        return Ok(0);
-    }
-    // This destroys no record, so it waits for no unconfirmed downtime.
+    // This destroys no record, so it applies under any cleanup policy and waits for no unconfirmed downtime.
     let end = log.start_after_retention(&local, plane.options.clock.agreed().presumed, uploaded)?;
     let mut count = 0;
     let sharing = presence::sharing(plane);
@@ -95,8 +92,7 @@ pub fn next_verification(
 ) -> Result<Option<Range<Offset>>, LogError> {
     let Some((from, end)) = first_unverified(state).zip(manifest.end()) else { return Ok(None) };
     let (local, total) = (local_retention(state), remote_retention(state));
-    let deletes = state.settings.topic.cleanup.delete;
-    let Some(log) = state.log.as_mut().filter(|_| deletes && from < end) else { return Ok(None) };
+    let Some(log) = state.log.as_mut().filter(|_| from < end) else { return Ok(None) };
     // The timestamps and sizes of another history must not expire local records either.
     let expired = manifest.start_after_retention(&total, wall, local_only_bytes(log, manifest));
     let expired = expired.max(log.start_after_retention(&local, wall, end)?);
