@@ -188,6 +188,10 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
         if !reason.cause.is_unrequested() && !limits.remove(records, time.confirmed) {
             return clock_in_doubt(settled);
         }
+        // Nor must it hide timestamps in seconds.
+        if !reason.cause.is_unrequested() && limits.age.is_some() && is_in_seconds(records.newest) {
+            return expired_on_arrival(records, limits);
+        }
         if retention.overdue.remove(records, time.confirmed) {
             let overdue =
                 Reason::new(TrashCause::RetentionChanged, "the mirror's source kept them much longer");
@@ -208,9 +212,7 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
         return RETAIN;
     }
     if !plausible.remove(records, time.presumed) && !is_arrival_in_doubt && !records.were_current(time) {
-        let reason = Reason::new(TrashCause::ExpiredOnArrival, "exceeded on arrival").with_limits(limits);
-        let has_seconds = is_in_seconds(records.newest);
-        return Decision::Trash(if has_seconds { reason.with_flag(DetailFlag::Seconds) } else { reason });
+        return expired_on_arrival(records, limits);
     }
     if !plausible.remove(records, time.confirmed) {
         return clock_in_doubt(settled);
@@ -230,6 +232,15 @@ fn by_retention(records: &Records, retention: &Retention, evidence: &Evidence) -
         return exceeded(TrashCause::Unconfirmed, "exceeded by a new config file without agreed settings");
     }
     ERASE
+}
+
+fn expired_on_arrival(records: &Records, limits: RetentionLimits) -> Decision {
+    let reason = Reason::new(TrashCause::ExpiredOnArrival, "exceeded on arrival").with_limits(limits);
+    Decision::Trash(if is_in_seconds(records.newest) {
+        reason.with_flag(DetailFlag::Seconds)
+    } else {
+        reason
+    })
 }
 
 /// Returns the cause if `limits` remove `records` only because of timestamps that may be of the wrong type.

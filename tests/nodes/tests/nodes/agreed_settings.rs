@@ -16,7 +16,7 @@ use crate::support::records::{
     batch, configure, create_on, delete_records, offset_at, produce, reassign, wait_for_isr,
 };
 use crate::support::transactions::read;
-use crate::support::{Cluster, formatted, run, trash};
+use crate::support::{Client, Cluster, formatted, run, trash};
 
 const TOPIC: i8 = 2;
 const EARLIEST: i64 = -2;
@@ -365,19 +365,7 @@ fn compaction_within_its_lag_by_timestamps_in_seconds_uses_the_trash_and_is_repo
             ];
             let cluster = start_without_append_time(&configs, 0).await;
             let client = cluster.client(1).await;
-            for offset in 0..3 {
-                let (mut builder, mut bytes) =
-                    (BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0)), Vec::new());
-                let timestamp = Timestamp::new(timestamp);
-                builder.push(&NewRecord {
-                    key: Some(b"k"),
-                    value: Some(b"v"),
-                    timestamp,
-                    ..NewRecord::default()
-                });
-                builder.finish(&mut bytes).expect("it is not compressed");
-                assert_eq!(produce(&client, "t", -1, bytes.into()).await, Ok(offset));
-            }
+            write_with_timestamp(&client, timestamp).await;
             sleep(Duration::from_secs(90)).await;
             assert_eq!(read(&cluster, &[1], "t").await.len(), 2);
             let facts = client.invoke(DescribeNode {}).await.expect("the facts");
@@ -388,6 +376,38 @@ fn compaction_within_its_lag_by_timestamps_in_seconds_uses_the_trash_and_is_repo
                 "{timestamp} {lag}"
             );
         });
+    }
+}
+
+#[test]
+fn a_recent_command_does_not_hide_timestamps_in_seconds() {
+    for (key, value) in [("retention.ms", "2592000000"), ("cleanup.policy", "compact")] {
+        run(async {
+            let configs = [
+                ("retention.ms", "-1"),
+                ("internal.segment.bytes", "100"),
+                ("min.compaction.lag.ms", "120000"),
+            ];
+            let cluster = start_without_append_time(&configs, 0).await;
+            let client = cluster.client(1).await;
+            configure(&client, TOPIC, "t", key, value).await;
+            sleep(Duration::from_secs(1)).await;
+            write_with_timestamp(&client, 1_700_000_000).await;
+            sleep(Duration::from_secs(90)).await;
+            let facts = client.invoke(DescribeNode {}).await.expect("the facts");
+            assert!(!facts.records.expect("it is a broker").trash.is_empty(), "{key}");
+        });
+    }
+}
+
+/// Writes three records with one key and this timestamp.
+async fn write_with_timestamp(client: &Client, timestamp: i64) {
+    for offset in 0..3 {
+        let (mut builder, mut bytes) = (BatchBuilder::new(Offset::ZERO, LeaderEpoch::new(0)), Vec::new());
+        let timestamp = Timestamp::new(timestamp);
+        builder.push(&NewRecord { key: Some(b"k"), value: Some(b"v"), timestamp, ..NewRecord::default() });
+        builder.finish(&mut bytes).expect("it is not compressed");
+        assert_eq!(produce(client, "t", -1, bytes.into()).await, Ok(offset));
     }
 }
 

@@ -257,10 +257,10 @@ fn swap(
             plane.protections(key, &state.settings).iter().find_map(|it| it.compaction_reason(first, epoch))
         });
         let evidence = plane.evidence(Some(partition.key.0));
-        let change = change.or_else(|| {
-            let is_type_in_doubt = state.settings.early_expiry(&published.image).is_some();
-            early_compaction(&state, &cleaned, evidence.time.confirmed, is_type_in_doubt)
-        });
+        let is_type_in_doubt = state.settings.early_expiry(&published.image).is_some();
+        let early = early_compaction(&state, &cleaned, evidence.time.confirmed, is_type_in_doubt);
+        // A reason with a flag is reported, so one without must not hide it.
+        let change = early.into_iter().chain(change).max_by_key(|it| it.detail.flag.is_some());
         let Ok(disposal) = decide(Proposal::Compaction { change: change.as_ref() }, &evidence).disposal()
         else {
             cleaned.discard();
