@@ -524,15 +524,18 @@ fn a_tiered_topic_that_inherits_compaction_keeps_all_records_and_frees_its_local
             ("local.retention.ms", "20000"),
             ("retention.ms", "30000"),
         ];
-        let (cluster, client, leader, _) = start_tiered(2, file, &configs).await;
+        let (cluster, client, leader, id) = start_tiered(2, file, &configs).await;
         configure(&client, 4, "", "log.cleanup.policy", "compact").await;
         tokio::time::sleep(Duration::from_secs(2)).await;
         for offset in 0..5 {
-            assert_eq!(produce(&leader, "t", -1, crate::compaction::keyed("k", Some("v"))).await, Ok(offset));
+            assert_eq!(
+                produce(&leader, "t", -1, crate::compaction::keyed("k", Some(&format!("r{offset}")))).await,
+                Ok(offset)
+            );
         }
         tokio::time::sleep(Duration::from_secs(60)).await;
         wait_for_local_start(&leader, 5).await;
-        assert_eq!(crate::support::transactions::read(&cluster, &[2], "t").await.len(), 5);
+        read(&leader, id, 0, 5).await;
         cluster.stop_all().await;
     });
 }
