@@ -16,6 +16,7 @@ use metadata::{
     BrokerRegistration, ConfigResource, Image, MetadataDelta, ResourceKind, SettingsImage, Topic,
 };
 use model::{AgreedValues, TopicId};
+use record_schemas::codec::STRING_BYTES_MAX;
 use record_schemas::metadata::{EarlierSettings, MetadataRecord, Mirror, MirrorState, SettingValue};
 use removal::PLAUSIBLE_RETENTION_MIN;
 use wire::messages::BrokerHeartbeatRequest;
@@ -66,10 +67,9 @@ pub fn resume(view: &ControllerView<'_>) -> Decision<()> {
 
 /// Returns the known and valid ones of the settings that a broker reports.
 pub(crate) fn accepted(reported: &Overrides) -> Vec<SettingValue> {
-    /// The limit of a string in a metadata record. A longer `super.users` must not prevent the registration.
-    const VALUE_BYTES_MAX: usize = i16::MAX as usize;
     let mut values = uniform::registered_values(reported);
-    values.retain(|key, value| reported.get(key) == Some(&*value) && value.len() <= VALUE_BYTES_MAX);
+    // A `super.users` that no metadata record can hold must not prevent the registration.
+    values.retain(|key, value| reported.get(key) == Some(&*value) && value.len() <= STRING_BYTES_MAX);
     SettingValue::list(&values)
 }
 

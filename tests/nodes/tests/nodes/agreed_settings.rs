@@ -48,8 +48,7 @@ async fn boot(cluster: &mut Cluster, id: i32, lines: &str) {
 }
 
 async fn restart(cluster: &mut Cluster, id: i32, lines: &str) {
-    cluster.stop(id).await;
-    boot(cluster, id, lines).await;
+    cluster.restart_with(id, file(lines)).await;
 }
 
 /// Returns the log start offset on `leader` and the trash, after a retention of one minute has passed.

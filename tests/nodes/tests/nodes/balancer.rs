@@ -126,12 +126,6 @@ async fn create_replicated(cluster: &Cluster) {
     assert_eq!(produce(&client, "t", -1, batch(&["record"], None)).await, Ok(0));
 }
 
-async fn restart(cluster: &mut Cluster, id: i32) {
-    cluster.stop(id).await;
-    cluster.boot(id).await;
-    cluster.ready(id).await;
-}
-
 #[test]
 fn a_lost_broker_is_replaced_while_another_keeps_restarting() {
     run(async {
@@ -139,7 +133,7 @@ fn a_lost_broker_is_replaced_while_another_keeps_restarting() {
         create_replicated(&cluster).await;
         cluster.stop(3).await;
         for _ in 0..10 {
-            restart(&mut cluster, 4).await;
+            cluster.restart(4).await;
             sleep(Duration::from_secs(4)).await;
         }
         assert_eq!(leader_and_isr(&cluster.client(2).await, "t").await, "2 [1, 2]");
@@ -165,7 +159,7 @@ fn replace_after(fault: fn(&MemDisk)) {
         // The mounted disk can fail while the one with the metadata log works.
         format_dir(&cluster.shared, 3, MOUNT, 20);
         cluster.extra = format!("{REPAIRING}log.dirs=/data,{MOUNT}\ncordoned.log.dirs=/data\n").leak();
-        restart(&mut cluster, 3).await;
+        cluster.restart(3).await;
         create_replicated(&cluster).await;
         sleep(Duration::from_secs(2)).await;
         fault(&cluster.shared);

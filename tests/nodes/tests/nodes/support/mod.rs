@@ -267,6 +267,19 @@ impl Cluster {
         node.stop().await;
     }
 
+    /// Stops node `id` cleanly, starts it again, and waits until it is ready.
+    pub async fn restart(&mut self, id: i32) {
+        self.stop(id).await;
+        self.boot(id).await;
+        self.ready(id).await;
+    }
+
+    /// Like [`Self::restart`], with these lines in the config file of this and all later starts.
+    pub async fn restart_with(&mut self, id: i32, extra: &'static str) {
+        self.extra = extra;
+        self.restart(id).await;
+    }
+
     /// Simulates a crash of node `id`. Its tasks keep running, but without a network.
     pub fn kill(&mut self, id: i32) {
         self.network.kill(&self.host(id));

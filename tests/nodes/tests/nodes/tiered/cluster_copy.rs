@@ -6,7 +6,7 @@ use disk::{Disk, MemDisk};
 use tokio::time::sleep;
 use wire::messages::WireUuid;
 
-use super::faulty::{objects, restart, stalls};
+use super::faulty::{objects, stalls};
 use super::{CONFIGS, read, wait_for_local_start, without_trash, write};
 use crate::restored_offsets::delete;
 use crate::support::records::{batch, configure, create_on, leader, produce};
@@ -45,7 +45,7 @@ fn a_running_copy_deletes_no_segments_of_the_original() {
             let mut copy = original.start_copy(backup).await;
             // Its first process must leave the evidence of the original.
             sleep(Duration::from_secs(1)).await;
-            restart(&mut copy, 1).await;
+            copy.restart(1).await;
             let of_copy = copy.client(1).await;
             if deletes_topic {
                 delete(&of_copy, "t").await;
@@ -66,7 +66,7 @@ fn a_running_copy_deletes_no_segments_of_the_original() {
             assert_eq!(stalls(&original.client(1).await).await, "");
 
             copy.stop_all().await;
-            restart(&mut original, 1).await;
+            original.restart(1).await;
             let client = original.client(1).await;
             leader(&client, "t").await;
             write(&client, 40..60).await;
@@ -161,7 +161,7 @@ fn an_early_backup_takes_the_place_of_an_original_that_is_gone() {
             // It finds the original's ID in the folder of another topic.
             upload_a_segment(&copy, "u").await;
             // The original's leader epoch was this high.
-            restart(&mut copy, 1).await;
+            copy.restart(1).await;
             upload_a_segment(&copy, "t").await;
             let client = copy.client(1).await;
             assert_eq!(stalls(&client).await.contains("has bound the folder"), has_own_marker);

@@ -137,19 +137,13 @@ pub async fn start(configs: &[(&str, &str)]) -> (Cluster, Arc<FaultyStore>, Clie
     let store = Arc::new(FaultyStore::new(&cluster));
     cluster.store = Some(store.clone());
     for node in [2, 3] {
-        restart(&mut cluster, node).await;
+        cluster.restart(node).await;
     }
     let client = cluster.client(1).await;
     create_on(&client, "t", &[2, 3], configs).await;
     wait_for_isr(&client, "t", "2 [2, 3]").await;
     let (_, id) = leader(&client, "t").await;
     (cluster, store, client, id)
-}
-
-pub async fn restart(cluster: &mut Cluster, node: i32) {
-    cluster.stop(node).await;
-    cluster.boot(node).await;
-    cluster.ready(node).await;
 }
 
 /// Kills node 2, and returns a client of node 3 once it leads.

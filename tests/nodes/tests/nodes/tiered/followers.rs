@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::{BrokerId, FetchRequest, ResponseKind};
 
-use super::faulty::{objects, restart};
+use super::faulty::objects;
 use super::{CONFIGS, TIERED, read, start_tiered, wait_for_local_start, write};
 use crate::support::records::{batch, configure, create_on, delete_records, leader, produce, wait_for_isr};
 use crate::support::{Cluster, run, trash};
@@ -39,7 +39,7 @@ async fn tier_with_gap(is_listed: bool) -> Cluster {
     cluster.boot(2).await;
     cluster.ready(2).await;
     wait_for_isr(&client, "t", "3 [2, 3]").await;
-    restart(&mut cluster, 3).await;
+    cluster.restart(3).await;
     sleep(SETTLE).await;
     for (key, value) in [CONFIGS[0], CONFIGS[2]] {
         configure(&client, 2, "t", key, value).await;
@@ -120,7 +120,7 @@ fn a_follower_keeps_and_reports_the_records_that_were_uploaded_to_another_locati
         let (mut cluster, client, leader, _) = start_tiered(3, TIERED, &CONFIGS).await;
         cluster.shared.create_dir_all(Path::new("/store/new")).expect("no fault");
         cluster.extra = TIERED.replace("=/store", "=/store/new").leak();
-        restart(&mut cluster, 3).await;
+        cluster.restart(3).await;
         wait_for_isr(&client, "t", "2 [2, 3]").await;
         write(&leader, 0..20).await;
         wait_for_local_start(&leader, 12).await;

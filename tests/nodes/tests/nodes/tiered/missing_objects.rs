@@ -13,9 +13,7 @@ use wire::messages::create_acls_request::AclCreation;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::{CreateAclsRequest, IncrementalAlterConfigsRequest, ResponseKind, WireUuid, text};
 
-use super::faulty::{
-    Fault, RETRIES, check_stalled, fail_over, objects, remove_all, restart, stalls, start, touch,
-};
+use super::faulty::{Fault, RETRIES, check_stalled, fail_over, objects, remove_all, stalls, start, touch};
 use super::{
     CONFIGS, EARLIEST, EARLIEST_LOCAL, TIERED, read, remote_paths, segments, start_tiered,
     wait_for_local_start, write,
@@ -218,7 +216,7 @@ async fn check_typo(reason: &str, prepare: impl AsyncFnOnce(&Cluster, &Client)) 
     fill(&cluster).await;
     cluster.shared.create_dir_all(Path::new("/store/typo")).expect("no fault");
     cluster.extra = TIERED.replace("=/store", "=/store/typo").leak();
-    restart(&mut cluster, 3).await;
+    cluster.restart(3).await;
     wait_for_isr(&client, "t", "2 [2, 3]").await;
     let reported = stalls(&cluster.client(3).await).await;
     assert!(reported.starts_with("cannot use the remote storage: this cluster's marker"), "{reported}");
@@ -228,7 +226,7 @@ async fn check_typo(reason: &str, prepare: impl AsyncFnOnce(&Cluster, &Client)) 
     check_stalled(&cluster, 3, reason).await;
     assert!(!remote_paths(&cluster).iter().any(|path| path.contains("/typo/") && path.contains("/t-")));
     cluster.extra = TIERED;
-    restart(&mut cluster, 3).await;
+    cluster.restart(3).await;
     check_resumed(&cluster.client(3).await, id, 60).await;
     assert_eq!(
         objects(&cluster, ".location").iter().filter(|path| !path.starts_with("/store/typo")).count(),
@@ -294,7 +292,7 @@ fn a_broker_on_a_copy_of_the_location_reports_it_and_uploads_nothing() {
         let (mut cluster, _, id) = start_with_one_replica().await;
         copy_location(&cluster);
         cluster.extra = TIERED.replace("=/store", "=/store/new").leak();
-        restart(&mut cluster, 2).await;
+        cluster.restart(2).await;
         sleep(Duration::from_secs(30)).await;
         let second = cluster.client(2).await;
         let reported = stalls(&second).await;
@@ -308,7 +306,7 @@ fn a_broker_on_a_copy_of_the_location_reports_it_and_uploads_nothing() {
         assert_eq!(objects(&cluster, ".segment"), before);
         assert_eq!(stalls(&cluster.client(1).await).await, "");
         cluster.extra = TIERED;
-        restart(&mut cluster, 2).await;
+        cluster.restart(2).await;
         check_resumed(&cluster.client(2).await, id, 60).await;
         cluster.stop_all().await;
     });
@@ -320,7 +318,7 @@ async fn restart_on_a_stale_mount(cluster: &mut Cluster) -> Client {
     let disk = Arc::new(cluster.shared.clone());
     cluster.store =
         Some(Arc::new(remote_storage::Directory::new(disk, net::Blocking::Inline, "/store/new".into())));
-    restart(cluster, 2).await;
+    cluster.restart(2).await;
     cluster.store = None;
     let second = cluster.client(2).await;
     wait_for_isr(&second, "t", "2 [2]").await;
@@ -335,7 +333,7 @@ fn a_copy_behind_the_same_path_gets_no_segment() {
         write(&restart_on_a_stale_mount(&mut cluster).await, 40..60).await;
         check_stalled(&cluster, 2, "not seen by broker 1, broker 3").await;
         assert_eq!(segments(&cluster), 2 * before);
-        restart(&mut cluster, 2).await;
+        cluster.restart(2).await;
         check_resumed(&cluster.client(2).await, id, 60).await;
         cluster.stop_all().await;
     });
@@ -347,7 +345,7 @@ fn a_broker_that_starts_before_its_peers_moves_uploaded_segments_to_the_trash() 
         let (mut cluster, _, id) = start_with_one_replica().await;
         // The controller's node must run, so it stops being a peer.
         cluster.extra = "";
-        restart(&mut cluster, 1).await;
+        cluster.restart(1).await;
         cluster.extra = TIERED;
         cluster.stop(3).await;
         sleep(Duration::from_secs(30)).await;
@@ -368,7 +366,7 @@ fn a_broker_that_starts_before_its_peers_moves_uploaded_segments_to_the_trash() 
             reported.contains("copy its segments") && reported.contains("segments of t-0;"),
             "{reported}"
         );
-        restart(&mut cluster, 2).await;
+        cluster.restart(2).await;
         check_stalled(&cluster, 2, "from any other remote storage").await;
         let second = cluster.client(2).await;
         let query = TrashQuery { topic: "t".to_owned(), ..TrashQuery::default() };
@@ -385,7 +383,7 @@ fn an_empty_location_in_a_log_directory_is_not_taken_for_a_partition() {
         let location = Path::new("/data/tier-1");
         cluster.disk(1).create_dir_all(location).expect("no fault");
         cluster.extra = TIERED.replace("=/store", "=/data/tier-1").leak();
-        restart(&mut cluster, 1).await;
+        cluster.restart(1).await;
         sleep(Duration::from_secs(10)).await;
         assert!(cluster.disk(1).exists(location).expect("no fault"));
         assert_eq!(stalls(&cluster.client(1).await).await, "");
@@ -399,14 +397,14 @@ fn the_path_to_a_location_may_change_while_a_broker_is_down() {
         let (mut cluster, _, id) = start_with_one_replica().await;
         cluster.stop(3).await;
         cluster.extra = TIERED.replace("=/store", "=/store/").leak();
-        restart(&mut cluster, 2).await;
+        cluster.restart(2).await;
         let second = cluster.client(2).await;
         check_resumed(&second, id, 40).await;
         assert_eq!(config_warnings(&second).await, "");
         assert_eq!(trash::describe(&second).await, [""; 0]);
         // Only the broker that is down shares the storage now.
         cluster.extra = TIERED.replace("=/store", "=/store/typo").leak();
-        restart(&mut cluster, 1).await;
+        cluster.restart(1).await;
         check_resumed(&second, id, 60).await;
         assert!(config_warnings(&second).await.contains("not seen by broker 1)"));
         cluster.stop_all().await;
@@ -419,8 +417,8 @@ fn a_broker_that_keeps_the_old_location_after_a_move_reports_it_and_uploads_noth
         let (mut cluster, second, id) = start_with_one_replica().await;
         copy_location(&cluster);
         cluster.extra = TIERED.replace("=/store", "=/store/new").leak();
-        restart(&mut cluster, 3).await;
-        restart(&mut cluster, 1).await;
+        cluster.restart(3).await;
+        cluster.restart(1).await;
         sleep(Duration::from_secs(30)).await;
         // A broker that is down still counts.
         cluster.stop(3).await;
@@ -431,7 +429,7 @@ fn a_broker_that_keeps_the_old_location_after_a_move_reports_it_and_uploads_noth
         write(&second, 40..60).await;
         check_stalled(&cluster, 2, "is not shared by a majority").await;
         assert_eq!(objects(&cluster, ".segment"), before);
-        restart(&mut cluster, 2).await;
+        cluster.restart(2).await;
         check_resumed(&cluster.client(2).await, id, 60).await;
         cluster.stop_all().await;
     });
@@ -443,7 +441,7 @@ fn one_wrong_location_of_two_does_not_stop_the_uploads_of_the_other_broker() {
         let (mut cluster, _, _, id) = start_tiered(2, TIERED, &CONFIGS).await;
         let second = fill(&cluster).await;
         cluster.extra = TIERED.replace("=/store", "=/store/typo").leak();
-        restart(&mut cluster, 1).await;
+        cluster.restart(1).await;
         sleep(Duration::from_secs(30)).await;
         write(&second, 40..60).await;
         wait_for_local_start(&second, 50).await;
@@ -453,7 +451,7 @@ fn one_wrong_location_of_two_does_not_stop_the_uploads_of_the_other_broker() {
         assert_eq!(stalls(&second).await, "");
         assert!(!cluster.node(2).log_work().remote.expect("tiered storage is enabled").is_location_failing);
         cluster.extra = TIERED;
-        restart(&mut cluster, 1).await;
+        cluster.restart(1).await;
         sleep(Duration::from_secs(30)).await;
         assert_eq!(config_warnings(&second).await, "");
         cluster.stop_all().await;
@@ -465,7 +463,7 @@ fn brokers_may_have_different_paths_to_one_location() {
     run(async {
         let (mut cluster, _, _, id) = start_tiered(2, TIERED, &CONFIGS).await;
         cluster.extra = TIERED.replace("=/store", "=/store/").leak();
-        restart(&mut cluster, 2).await;
+        cluster.restart(2).await;
         check_resumed(&cluster.client(2).await, id, 0).await;
         assert_eq!(remote_paths(&cluster).iter().filter(|path| path.contains("/brokers/")).count(), 2);
         for node in [1, 2] {
@@ -561,7 +559,7 @@ fn a_leader_without_tiered_storage_reports_its_tiered_partitions() {
     run(async {
         let (mut cluster, client, _, _) = start_tiered(3, TIERED, &CONFIGS).await;
         cluster.extra = "";
-        restart(&mut cluster, 3).await;
+        cluster.restart(3).await;
         wait_for_isr(&client, "t", "2 [2, 3]").await;
         assert_eq!(stalls(&cluster.client(3).await).await, "");
         fail_over(&mut cluster, &client).await;

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use wire::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use wire::messages::{BrokerId, OffsetForLeaderEpochRequest, ResponseKind, topic};
 
-use super::faulty::{Fault, fail_over, restart, start};
+use super::faulty::{Fault, fail_over, start};
 use super::{CONFIGS, EARLIEST_LOCAL, LATEST, read, share_consume, wait_for_local_start, write};
 use crate::restored_offsets::delete;
 use crate::share_groups::join;
@@ -54,7 +54,7 @@ fn a_new_leader_serves_its_local_records_to_every_kind_of_consumer() {
         sleep(Duration::from_secs(10)).await;
         wait_for_isr(&client, "t", "3 [2, 3]").await;
         // A broker starts, leads and loads a share group's state.
-        restart(&mut cluster, 3).await;
+        cluster.restart(3).await;
         wait_for_isr(&client, "t", "2 [2, 3]").await;
         share_consume(&cluster.client(2).await, id, "recent", 40, 50).await;
         cluster.stop_all().await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use wire::messages::WireUuid;
 
-use super::faulty::{Fault, FaultyStore, check_stalled, restart, stalls};
+use super::faulty::{Fault, FaultyStore, check_stalled, stalls};
 use super::missing_objects::{check_resumed, config_warnings, copy_location, start_with_one_replica};
 use super::{segments, wait_for_local_start, write};
 use crate::support::{Client, Cluster, run, trash};
@@ -16,7 +16,7 @@ async fn start_with_copy() -> (Cluster, Arc<FaultyStore>, Client, WireUuid) {
     let (mut cluster, _, id) = start_with_one_replica().await;
     let store = Arc::new(FaultyStore::new(&cluster));
     cluster.store = Some(store.clone());
-    restart(&mut cluster, 2).await;
+    cluster.restart(2).await;
     sleep(Duration::from_secs(15)).await;
     copy_location(&cluster);
     let leader = cluster.client(2).await;
@@ -34,7 +34,7 @@ fn an_older_copy_under_a_running_broker_gets_no_segment() {
         check_stalled(&cluster, 2, "not seen by broker 1, broker 3").await;
         assert_eq!(segments(&cluster), before);
         store.set(Fault::None);
-        restart(&mut cluster, 2).await;
+        cluster.restart(2).await;
         check_resumed(&cluster.client(2).await, id, 60).await;
         cluster.stop_all().await;
     });
@@ -53,7 +53,7 @@ fn uploads_to_an_exact_copy_stay_in_the_trash_and_are_reported_after_the_correct
         assert!(reported.contains("segments of t-0;"), "{reported}");
         store.set(Fault::None);
         check_stalled(&cluster, 2, "the listing lacks").await;
-        restart(&mut cluster, 2).await;
+        cluster.restart(2).await;
         check_stalled(&cluster, 2, "kastle trash restore t").await;
         cluster.stop_all().await;
     });

@@ -239,7 +239,7 @@ fn a_new_leader_completes_the_retention_of_an_outage_and_a_restore_undoes_it() {
             configure(&client, 2, "t", "local.retention.bytes", "1000000").await;
             sleep(SETTLE).await;
             cluster.stop(other).await;
-            faulty::restart(&mut cluster, next).await;
+            cluster.restart(next).await;
             wait_for_isr(&client, "t", &format!("{next} [{next}]")).await;
             store.set(Fault::None);
             cluster.boot(other).await;
@@ -373,7 +373,7 @@ fn an_incomplete_listing_postpones_the_clearing_of_a_folder() {
     run(async {
         let (mut cluster, store, _, _) = faulty::start(&CONFIGS).await;
         // Every broker clears the folder, so node 1 needs the faulty store too.
-        faulty::restart(&mut cluster, 1).await;
+        cluster.restart(1).await;
         sleep(5 * SETTLE).await;
         let client = cluster.client(leader(&cluster.client(1).await, "t").await.0).await;
         write(&client, 0..30).await;
@@ -436,7 +436,7 @@ fn a_late_removal_of_remote_segments_names_the_change_of_retention() {
 fn an_interrupted_deletion_of_an_expired_topic_finishes() {
     run(async {
         let (mut cluster, store, _, _) = faulty::start(&CONFIGS).await;
-        faulty::restart(&mut cluster, 1).await;
+        cluster.restart(1).await;
         sleep(5 * SETTLE).await;
         let client = cluster.client(leader(&cluster.client(1).await, "t").await.0).await;
         write(&client, 0..30).await;
