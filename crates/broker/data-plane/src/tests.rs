@@ -398,6 +398,26 @@ fn write_log_with_gap(disk: &MemDisk, dir: &str) {
 }
 
 #[test]
+fn a_truncated_tail_is_reported_at_each_start_until_the_broker_has_registered() {
+    run(async {
+        let disk = disk();
+        write_log_with_gap(&disk, "/a/t-0");
+        disk.remove_file(Path::new("/a/t-0/00000000000000000009.log")).expect("no fault");
+        let segment =
+            disk.open(Path::new("/a/t-0/00000000000000000000.log"), OpenMode::ReadWrite).expect("it exists");
+        segment.write_at(b"?", segment.len().expect("no fault") - 2).expect("no fault");
+        for (registers, reported) in [(false, 1), (true, 1), (false, 0)] {
+            let mut harness = Harness::open(&disk, false).await;
+            assert_eq!(harness.data.damaged_logs().len(), reported);
+            if registers {
+                harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 2)]).await;
+            }
+            harness.data.stop().await;
+        }
+    });
+}
+
+#[test]
 fn only_a_follower_truncates_at_a_suspect_gap() {
     run(async {
         let disk = disk();

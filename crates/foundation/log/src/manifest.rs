@@ -16,6 +16,7 @@
 //! differs BROKER START END
 //! dirty OFFSET
 //! aborts
+//! unreported
 //! replaced START END, followed by lines `staged BASE` and `obsolete BASE`
 //! ```
 
@@ -72,6 +73,8 @@ pub(crate) struct LogManifest {
     pub dirty_from: Option<Offset>,
     /// Whether the log has had a [checksum file](crate::transactions) of transaction indexes.
     pub has_aborts: bool,
+    /// Whether a startup found that records were lost, and the broker has not registered since.
+    pub has_unreported_loss: bool,
     pub replacement: Option<Replacement>,
 }
 
@@ -171,6 +174,7 @@ impl LogManifest {
             }
             "dirty" => self.dirty_from = fields.offset(),
             "aborts" => self.has_aborts = true,
+            "unreported" => self.has_unreported_loss = true,
             "replaced" => {
                 self.replacement.get_or_insert_default().offsets = fields.offset()?..fields.offset()?
             }
@@ -203,6 +207,7 @@ impl LogManifest {
         text.extend(self.suspect.iter().map(|it| format!("suspect {} {}\n", it.start, it.end)));
         text.extend(self.dirty_from.map(|it| format!("dirty {it}\n")));
         text.extend(self.has_aborts.then_some("aborts\n"));
+        text.extend(self.has_unreported_loss.then_some("unreported\n"));
         if let Some(Replacement { offsets, staged, obsolete }) = &self.replacement {
             text.extend([format!("replaced {} {}\n", offsets.start, offsets.end)]);
             text.extend(staged.iter().map(|it| format!("staged {it}\n")));

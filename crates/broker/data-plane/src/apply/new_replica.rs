@@ -123,7 +123,10 @@ fn open_log(
             created => created,
         },
     };
-    start_after_remote(opened?, restore::remote_end(view, *key))
+    let (mut log, high_watermark) = opened?;
+    // The broker applies metadata only after its registration, which reports the loss.
+    log.store_unreported_loss(false)?;
+    start_after_remote((log, high_watermark), restore::remote_end(view, *key))
 }
 
 /// Creates a log, from the replica's trash entry if it has one. Returns it with its high watermark.

@@ -436,6 +436,7 @@ fn open(load_options: &LoadOptions, job: &LoadJob) -> LoadedLog {
     let mut has_lost_records = false;
     let log = open_log(load_options, job).map(|(mut log, report)| {
         log_rebuilt_files(&job.partition, &mut log);
+        has_lost_records = log.has_unreported_loss();
         if log.trusted_end_offset() < log.end_offset() {
             has_lost_records = true;
             let (from, end) = (log.trusted_end_offset(), log.end_offset());
@@ -457,9 +458,6 @@ fn open(load_options: &LoadOptions, job: &LoadJob) -> LoadedLog {
         }
         log
     });
-    if let Err(error) = &log {
-        tracing::error!(partition = %job.partition, %error, "cannot open a log; its partition is offline on this broker");
-    }
     let (start, end) = log
         .as_ref()
         .map_or((Offset::ZERO, Offset::ZERO), |log| (log.start_offset(), log.trusted_end_offset()));
@@ -470,6 +468,10 @@ fn open(load_options: &LoadOptions, job: &LoadJob) -> LoadedLog {
     let is_unreachable = matches!(log, Err(LogError::BrokenLink { .. }));
     // Other replicas are preferred as leader, but one that lags does not replace the only complete log.
     has_lost_records |= short.is_some() || is_unreachable || is_replaced(job, &log);
+    let log = log.and_then(|mut log| log.store_unreported_loss(has_lost_records).map(|()| log));
+    if let Err(error) = &log {
+        tracing::error!(partition = %job.partition, %error, "cannot open a log; its partition is offline on this broker");
+    }
     let checkpointed = [job.opening.recovery_point, job.high_watermark, job.opening.start_offset];
     LoadedLog {
         dir: job.dir,

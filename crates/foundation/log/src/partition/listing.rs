@@ -48,6 +48,20 @@ impl Log {
         self.store_manifest()
     }
 
+    /// Whether a startup found that records were lost, and the controller may not know that yet.
+    pub fn has_unreported_loss(&self) -> bool {
+        self.manifest.contents.has_unreported_loss
+    }
+
+    /// Stores [`Self::has_unreported_loss`]. Recovery removes the evidence, so a further startup would not find the loss.
+    pub fn store_unreported_loss(&mut self, is_unreported: bool) -> Result<(), LogError> {
+        if self.has_unreported_loss() == is_unreported {
+            return Ok(());
+        }
+        (self.manifest.contents.has_unreported_loss, self.manifest.is_dirty) = (is_unreported, true);
+        self.store_manifest()
+    }
+
     /// Returns the cause of the log start offset, if it is known. A routine one is `Expired`. A later DeleteRecords counts as its cause.
     pub fn start_reason(&self) -> Option<TrashCause> {
         self.manifest
