@@ -26,6 +26,7 @@ mod integrity;
 mod load_report;
 mod log_starts;
 mod maintenance;
+mod majority_access;
 mod options;
 mod partitions;
 mod repair;
@@ -59,6 +60,7 @@ use crate::apply::MetadataApplier;
 pub use crate::deletion_gate::DeletionGate;
 pub use crate::faults::{FaultKind, OpenTransaction, ReplicaFault};
 pub use crate::inspect::{LogInspection, PartitionInspection, PartitionRole};
+pub use crate::majority_access::{AllowingBroker, check_majority_access};
 pub use crate::options::{DataPlaneError, DataPlaneOptions};
 pub use crate::partitions::batch_traces::{
     AppendTiming, BatchTrace, BatchTraceEvent, FetchRecipient, TraceStage,
@@ -162,8 +164,7 @@ impl DataPlane {
         let damaged = logs.iter().filter(|(_, found)| found.has_lost_records);
         let damaged_logs: Vec<_> = damaged.map(|(partition, _)| partition.clone()).collect();
         if !damaged_logs.is_empty() {
-            // Recovery has removed all evidence of the corruption, so the next startup must not trust the
-            // markers either.
+            // A full disk may have prevented the manifests from storing the loss.
             dirs.running.remove();
         }
         let node = options.node;

@@ -89,12 +89,7 @@ impl BrokerTrash {
 
     /// Notes the time for which expiry is still suspended.
     pub fn set_hold(&self, options: &DataPlaneOptions, remaining: Duration) {
-        let until = match i64::try_from(remaining.as_millis()).unwrap_or(i64::MAX) {
-            0 => None,
-            remaining_ms => {
-                Some(Timestamp::new(options.clock.agreed().stamp.get().saturating_add(remaining_ms)))
-            }
-        };
+        let until = (!remaining.is_zero()).then(|| options.clock.agreed().stamp.after(remaining));
         *self.held_until.lock().unwrap_or_else(PoisonError::into_inner) = until;
     }
 
@@ -105,10 +100,23 @@ impl BrokerTrash {
 
     /// Returns the earliest time at which `entry` expires, if ever. Its topic may have been `deleted_again`.
     pub fn expires_at(&self, entry: &Entry, deleted_again: Option<Timestamp>) -> Option<Timestamp> {
-        let since = self.retained_since(entry, self.clock.agreed().stamp);
-        let own = self.context.expires_at(entry, deleted_again.map_or(since, |it| it.max(since)))?;
+        let now = self.clock.agreed().stamp;
+        let since = self.retained_since(entry, now);
+        let mut own = self.context.expires_at(entry, deleted_again.map_or(since, |it| it.max(since)))?;
+        if let Some(remaining) = self.unexpired_for(entry) {
+            own = own.max(now.after(remaining));
+        }
         let held_until = *self.held_until.lock().unwrap_or_else(PoisonError::into_inner);
         Some(held_until.filter(|_| self.may_be_needed(entry)).map_or(own, |it| it.max(own)))
+    }
+
+    /// Returns the time for which the records of `entry` still [wait for their expiry](model::TrashCause::waits_for_expiry).
+    pub fn unexpired_for(&self, entry: &Entry) -> Option<Duration> {
+        let age = entry.reason.kept_by.filter(|_| entry.reason.cause.waits_for_expiry())?.age?;
+        let now = self.clock.agreed_for(age).confirmed;
+        // The wrong clock may have stamped them too.
+        let newest = entry.newest().min(self.retained_since(entry, now));
+        Some(removal::time_until_age(newest, now, age)).filter(|it| !it.is_zero())
     }
 
     /// Whether an operator may want to restore `entry`. The suspension of expiry applies to such entries.

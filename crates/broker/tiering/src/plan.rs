@@ -1,5 +1,4 @@
-//! Decides which segment to upload next, which segments retention deletes, and where the remote log diverges
-//! from the local one.
+//! Decides which segment to upload next, and where the remote log diverges from the local one.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -75,13 +74,9 @@ impl UploadBacklog {
 }
 
 impl RemoteRetention {
-    /// Whether a diverged segment is retained. Only the time limit applies to it.
+    /// Whether a segment outside the log is retained. Only the time limit applies to it.
     pub fn retains(&self, segment: &RemoteSegment, now: Timestamp) -> bool {
-        !self.is_expired(segment, now)
-    }
-
-    fn is_expired(&self, segment: &RemoteSegment, now: Timestamp) -> bool {
-        self.age.is_some_and(|age| is_older(segment.max_timestamp, now, age))
+        self.age.is_none_or(|age| !is_older(segment.max_timestamp, now, age))
     }
 }
 
@@ -115,26 +110,6 @@ impl Manifest {
         &closed[uploaded..]
     }
 
-    /// Returns the log start offset after applying retention to the remote segments. `local_only_bytes` is
-    /// the size of the log that is not uploaded.
-    pub fn start_after_retention(
-        &self,
-        retention: &RemoteRetention,
-        now: Timestamp,
-        local_only_bytes: u64,
-    ) -> Offset {
-        let mut bytes = self.bytes() + local_only_bytes;
-        let mut start = self.start;
-        for segment in &self.segments {
-            let rest = bytes - u64::from(segment.bytes);
-            if !retention.is_expired(segment, now) && retention.bytes.is_none_or(|limit| rest < limit) {
-                break;
-            }
-            (bytes, start) = (rest, segment.end);
-        }
-        start
-    }
-
     /// Returns the offset from which the remote log diverges from the leader's log or extends past it, or
     /// `None` if they agree. This happens when an unclean election or a lost disk drops committed records.
     pub fn diverges_at(&self, local: &LocalLog<'_>) -> Option<Offset> {
@@ -166,7 +141,7 @@ mod tests {
 
     use model::{LeaderEpoch, Offset, Timestamp};
 
-    use super::{InactiveSegment, LocalLog, RemoteRetention, UploadPolicy};
+    use super::{InactiveSegment, LocalLog, UploadPolicy};
     use crate::manifest::RemoteEpochs;
     use crate::manifest::tests::manifest;
 
@@ -241,29 +216,6 @@ mod tests {
         assert_eq!((backlog.segments, backlog.bytes, backlog.oldest), (2, 200, Some(Timestamp::new(5))));
         let both = backlog.plus(manifest("", &[]).backlog(&closed("0..10@3")));
         assert_eq!((both.segments, both.bytes, both.oldest), (3, 300, Some(Timestamp::new(3))));
-    }
-
-    fn check_retention(retention: RemoteRetention, local_only_bytes: u64, expected: i64) {
-        let manifest = manifest("0..10@100 10..20@300 20..30@200", &[]);
-        assert_eq!(
-            manifest.start_after_retention(&retention, Timestamp::new(1_000), local_only_bytes),
-            Offset::new(expected),
-            "{retention:?}"
-        );
-    }
-
-    #[test]
-    fn retention_deletes_the_oldest_segments_by_time_and_size() {
-        let (age, bytes) = (|millis| Some(Duration::from_millis(millis)), Some);
-        check_retention(RemoteRetention::default(), 1 << 40, 0);
-        check_retention(RemoteRetention { age: age(900), bytes: None }, 0, 0);
-        check_retention(RemoteRetention { age: age(899), bytes: None }, 0, 10);
-        // An unexpired segment protects the expired one after it.
-        check_retention(RemoteRetention { age: age(750), bytes: None }, 0, 10);
-        check_retention(RemoteRetention { age: age(1), bytes: None }, 0, 30);
-        check_retention(RemoteRetention { age: None, bytes: bytes(250) }, 0, 0);
-        check_retention(RemoteRetention { age: None, bytes: bytes(250) }, 50, 10);
-        check_retention(RemoteRetention { age: None, bytes: bytes(0) }, 0, 30);
     }
 
     /// Checks the divergence of a remote log with `remote_epochs` from a local log with `local_epochs` and

@@ -15,7 +15,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use model::{AgreedTime, LeaderEpoch, MetadataStatus, Offset, Timestamp, TrashCause};
-use removal::{Detail, DetailFlag, Evidence, Proposal, decide};
+use removal::{Detail, DetailFlag, Evidence, Proposal, decide, time_until_age};
 
 use crate::manifest::{Manifest, RemoteEpochs, RemoteSegment, RemoteTrashEntry, Removal, TrashNote, span};
 use crate::plan::RemoteRetention;
@@ -39,8 +39,11 @@ pub struct TrashExpiry {
     pub retention: Duration,
     /// The time of the last purge that covers the topic, or 0.
     pub purge: i64,
-    /// The topic's retention, which diverged segments must have exceeded too. `None` if tiering is disabled.
-    pub diverged: Option<RemoteRetention>,
+    /// The topic's retention, which diverged segments and those that
+    /// [wait for their expiry](TrashCause::waits_for_expiry) must have exceeded too. `None` if tiering is disabled.
+    pub topic: Option<RemoteRetention>,
+    /// The confirmed time for that retention.
+    pub topic_now: Timestamp,
     /// Only a purge erases the entries that start below this offset, because a restore may need them.
     pub held_below: Offset,
     /// Nothing erases the segments that start below this offset, because a restored topic has yet to copy them.
@@ -50,13 +53,11 @@ pub struct TrashExpiry {
 impl TrashExpiry {
     /// Returns the time at which all of `entry` is erased, if ever.
     pub fn expires_at(&self, entry: &RemoteTrashEntry) -> Option<Timestamp> {
-        let after = |time: Timestamp, age: Duration| {
-            Timestamp::new(time.get().saturating_add(i64::try_from(age.as_millis()).unwrap_or(i64::MAX)))
-        };
-        let own = after(entry.note.time, self.retention);
-        let Some(topic) = self.diverged.filter(|_| entry.is_other_history()) else { return Some(own) };
-        let newest = entry.segments.iter().map(|it| it.max_timestamp).max()?;
-        Some(own.max(after(newest, topic.age?)))
+        let own = entry.note.time.after(self.retention);
+        let topic = self.topic.filter(|_| entry.is_other_history() || entry.note.cause.waits_for_expiry());
+        let newest = entry.segments.iter().map(|it| it.max_timestamp).max();
+        let Some((topic, newest)) = topic.zip(newest) else { return Some(own) };
+        Some(own.max(self.now.after(time_until_age(newest, self.topic_now, topic.age?))))
     }
 
     /// Whether a purge covers the entry.
@@ -64,7 +65,7 @@ impl TrashExpiry {
         note.purge_stamp < self.purge
     }
 
-    fn is_due(&self, note: &TrashNote, start: Offset) -> bool {
+    fn is_due(&self, note: &TrashNote, start: Offset, is_unexpired: bool) -> bool {
         let evidence = Evidence {
             time: AgreedTime::exact(self.now),
             metadata: self.metadata,
@@ -73,6 +74,7 @@ impl TrashExpiry {
         let entry = Proposal::Entry {
             time: note.time,
             is_held: start < self.held_below,
+            is_unexpired,
             purge_stamp: note.purge_stamp,
             last_purge: Some(self.purge),
         };
@@ -84,16 +86,21 @@ impl TrashExpiry {
     }
 
     fn erases(&self, entry: &RemoteTrashEntry) -> bool {
-        self.is_due(&entry.note, entry.offsets.start)
+        let is_unexpired =
+            entry.note.cause.waits_for_expiry() && entry.segments.iter().any(|it| self.topic_retains(it));
+        self.is_due(&entry.note, entry.offsets.start, is_unexpired)
             && entry.segments.iter().all(|it| it.base() >= self.copying_below)
     }
 
     fn erases_diverged(&self, note: &TrashNote, segment: &RemoteSegment) -> bool {
-        let is_retained =
-            !note.is_unlisted() && self.diverged.is_some_and(|topic| topic.retains(segment, self.now));
+        let is_retained = !note.is_unlisted() && self.topic_retains(segment);
         segment.base() >= self.copying_below
-            && self.is_due(note, segment.base())
+            && self.is_due(note, segment.base(), false)
             && (self.is_purged(note) || !is_retained)
+    }
+
+    fn topic_retains(&self, segment: &RemoteSegment) -> bool {
+        self.topic.is_some_and(|topic| topic.retains(segment, self.topic_now))
     }
 }
 

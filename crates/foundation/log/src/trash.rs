@@ -124,8 +124,7 @@ impl TrashContext {
 
     /// Returns the time at which an entry expires, if it does.
     pub fn expires_at(&self, entry: &Entry, retained_since: Timestamp) -> Option<Timestamp> {
-        let retention = i64::try_from(self.retention().as_millis()).unwrap_or(i64::MAX);
-        (!entry.is_held).then(|| Timestamp::new(retained_since.get().saturating_add(retention)))
+        (!entry.is_held).then(|| retained_since.after(self.retention()))
     }
 
     /// See [`is_migrating`].

@@ -46,6 +46,11 @@ impl Timestamp {
     pub const fn get(self) -> i64 {
         self.0
     }
+
+    /// Returns the time `duration` later, saturating on overflow.
+    pub fn after(self, duration: Duration) -> Self {
+        Self(self.0.saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)))
+    }
 }
 
 impl fmt::Display for Timestamp {

@@ -123,6 +123,12 @@ impl TrashCause {
         matches!(self, Self::Expired | Self::Reassigned | Self::Unconfirmed)
     }
 
+    /// Whether the records stay in the trash until they have expired by the confirmed time. A node cannot always tell a
+    /// wrong clock from downtime, so no operator may have been warned.
+    pub fn waits_for_expiry(self) -> bool {
+        self == Self::ClockInDoubt
+    }
+
     /// Whether it advanced the log start offset, so that the records can return in place.
     pub fn advances_start(self) -> bool {
         self.is_recurring()

@@ -12,6 +12,11 @@ pub fn is_older(time: Timestamp, now: Timestamp, age: Duration) -> bool {
     elapsed_ms(time, now) > millis(age)
 }
 
+/// Returns the time until `time` is `age` old. A time after `now` counts as `now`.
+pub fn time_until_age(time: Timestamp, now: Timestamp, age: Duration) -> Duration {
+    age.saturating_sub(Duration::from_millis(u64::try_from(elapsed_ms(time, now)).unwrap_or(0)))
+}
+
 #[inline]
 pub(crate) fn elapsed_ms(from: Timestamp, to: Timestamp) -> i64 {
     to.get().saturating_sub(from.get())

@@ -75,7 +75,9 @@ pub fn decide(proposal: Proposal<'_>, evidence: &Evidence) -> Decision {
             Decision::Wait(WaitReason::NoController)
         }
         Proposal::Compaction { change, lag } => by_compaction(change, lag, evidence.time.confirmed),
-        Proposal::DeleteRecords { topic, reason } => erase_or_trash(is_purged_routinely(topic), reason),
+        Proposal::DeleteRecords { topic, reason } => {
+            erase_or_trash(is_purged_routinely(topic) && reason.cause == TrashCause::RecordsDeleted, reason)
+        }
         Proposal::BelowStart { end, log_start } => erase_or_retain(end <= log_start),
         Proposal::Truncation(truncation) => by_truncation(&truncation),
         Proposal::Recovery { is_unfinished: true, is_migrating: false, .. } => ERASE,
@@ -99,6 +101,7 @@ pub fn decide(proposal: Proposal<'_>, evidence: &Evidence) -> Decision {
         }
         Proposal::Entry { purge_stamp, last_purge, .. } if last_purge > Some(purge_stamp) => ERASE,
         Proposal::Entry { is_held: true, .. } => RETAIN,
+        Proposal::Entry { is_unexpired: true, .. } if !evidence.trash_retention.is_zero() => RETAIN,
         Proposal::Entry { time, .. } => by_trash_retention(time, evidence),
         Proposal::Eviction { is_held, shortage_bytes } => erase_or_retain(!is_held && shortage_bytes > 0),
         // A doubt about the clock ends by itself. Any other deletion may be the only way to free space.

@@ -16,7 +16,7 @@ mod retention;
 mod tests;
 mod times;
 
-pub use age::{PLAUSIBLE_RETENTION_MIN, is_older};
+pub use age::{PLAUSIBLE_RETENTION_MIN, is_older, time_until_age};
 pub use arrivals::{Appended, Arrival, ArrivalLimit, Arrivals};
 pub use decision::{Decision, Disposal, Permit, WaitReason, decide, is_purged_routinely};
 pub use detail::{Detail, DetailFlag};

@@ -30,7 +30,7 @@ pub enum Proposal<'a> {
     Uploaded { end: Offset, verified_end: Offset, is_shared: bool },
     /// Compaction replaces segments. `change` is a recent change of its settings, or a [`Protection`].
     Compaction { change: Option<&'a Reason>, lag: Option<&'a CompactionLag> },
-    /// A client or a coordinator advances the log start offset.
+    /// A client or a coordinator advances the log start offset. The cause is `Unconfirmed` if only some brokers allow that.
     DeleteRecords { topic: &'a str, reason: &'a Reason },
     /// A copy drops the records below `end`, of a log that starts at `log_start`.
     BelowStart { end: Offset, log_start: Offset },
@@ -46,8 +46,9 @@ pub enum Proposal<'a> {
     Other { is_empty: bool, reason: &'a Reason },
     /// Records are about to enter the trash, which may be turned off. A held entry never expires.
     NewEntry { reason: &'a Reason, is_held: bool },
-    /// A trash entry of `time` leaves the trash. A purge after its `purge_stamp` covers it.
-    Entry { time: Timestamp, is_held: bool, purge_stamp: i64, last_purge: Option<i64> },
+    /// A trash entry of `time` leaves the trash. A purge after its `purge_stamp` covers it. `is_unexpired` is true
+    /// while its records [wait for their expiry](TrashCause::waits_for_expiry).
+    Entry { time: Timestamp, is_held: bool, is_unexpired: bool, purge_stamp: i64, last_purge: Option<i64> },
     /// A trash entry gives way on a disk that lacks `shortage_bytes`.
     Eviction { is_held: bool, shortage_bytes: u64 },
     /// The entry of records before the log start offset is evicted, because the disk has no space to write it.

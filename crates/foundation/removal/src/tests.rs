@@ -635,12 +635,32 @@ fn compaction_waits_without_a_controller_and_local_retention_continues() {
 
 #[test]
 fn an_entry_expires_by_confirmed_time_and_is_purged_at_any_time() {
-    let entry =
-        |age, is_held, last_purge| Proposal::Entry { time: ago(age), is_held, purge_stamp: 7, last_purge };
+    let entry = |age, is_held, last_purge| Proposal::Entry {
+        time: ago(age),
+        is_held,
+        is_unexpired: false,
+        purge_stamp: 7,
+        last_purge,
+    };
     check(entry(HOUR, false, Some(7)), "wait");
     check(entry(HOUR + 1, false, None), "erase wait wait wait");
     check(entry(HOUR + 1, true, None), "wait");
     check(entry(0, true, Some(8)), "erase erase erase wait");
+}
+
+#[test]
+fn unexpired_records_leave_the_trash_only_if_they_are_purged_or_it_is_turned_off() {
+    let entry = |last_purge| Proposal::Entry {
+        time: ago(HOUR + 1),
+        is_held: false,
+        is_unexpired: true,
+        purge_stamp: 7,
+        last_purge,
+    };
+    check(entry(None), "wait");
+    check(entry(Some(8)), "erase erase erase wait");
+    let without_trash = Evidence { trash_retention: Duration::ZERO, ..SOUND };
+    assert!(decide(entry(None), &without_trash).permit().is_some());
 }
 
 #[test]

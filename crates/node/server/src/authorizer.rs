@@ -58,18 +58,6 @@ pub(crate) fn authorizer(
     acl_authorizer
 }
 
-/// Creates the authorizer that a node with `config` has at `image`. It does not follow later changes.
-pub(crate) fn authorizer_at(
-    config: Option<&AuthorizerConfig>,
-    image: &Image,
-    audit: &Arc<AuditLog>,
-) -> Arc<dyn Authorizer> {
-    let Some(config) = config else { return Arc::new(Unrestricted) };
-    let acl_authorizer = AclAuthorizer::new(config, audit);
-    acl_authorizer.update_acls(image, image.acls().map(|it| it.id));
-    Arc::new(acl_authorizer)
-}
-
 impl AclCache {
     fn find(&mut self, resource: Resource<'_>) -> &[Arc<Acl>] {
         let matching = || self.acls.matching(resource).cloned().collect();

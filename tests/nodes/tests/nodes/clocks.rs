@@ -132,6 +132,38 @@ fn a_step_of_the_time_does_not_count_as_the_age_of_records_or_offsets() {
 }
 
 #[test]
+fn records_that_a_step_removed_stay_in_the_trash_until_they_expire() {
+    run(async {
+        let settings = format!("{SETTINGS}log.trash.retention.ms=10000\n").leak();
+        let mut cluster = Cluster::start_configured(1, 2, settings).await;
+        let client = cluster.client(1).await;
+        create_on(
+            &client,
+            "t",
+            &[1],
+            &[("message.timestamp.type", "LogAppendTime"), ("retention.ms", "90000")],
+        )
+        .await;
+        sleep(SETTLE).await;
+        assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
+        cluster.set_clock_error(1, EIGHT_DAYS_MS);
+        cluster.set_clock_error(2, EIGHT_DAYS_MS);
+        sleep(Duration::from_secs(30)).await;
+        cluster.restart(1).await;
+        sleep(Duration::from_secs(30)).await;
+
+        let client = cluster.client(1).await;
+        assert_eq!(trash::describe(&client).await, ["1 clock-in-doubt 0..1"]);
+        let remaining_ms =
+            trash::entries(&client).await[0].expires_at - EIGHT_DAYS_MS - cluster.wall_time().get();
+        assert!((15_000..45_000).contains(&remaining_ms), "{remaining_ms}");
+        sleep(Duration::from_secs(45)).await;
+        assert_eq!(trash::describe(&client).await, [""; 0]);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn a_leader_with_a_wrong_clock_validates_and_stamps_by_the_clusters_time() {
     run(async {
         let mut cluster = Cluster::start(3).await;

@@ -91,11 +91,17 @@ fn sweep(plane: &PlaneState, image: &Image, may_expire: bool, ignored: i64) -> b
         let purge_stamp = entry.purge_stamp.max(ignored);
         let is_held = entry.is_held || (!may_expire && plane.trash.may_be_needed(entry));
         let time = plane.trash.retained_since(entry, evidence.time.confirmed);
-        let proposal = Proposal::Entry { time, is_held, purge_stamp, last_purge };
+        let is_unexpired = plane.trash.unexpired_for(entry).is_some();
+        let proposal = Proposal::Entry { time, is_held, is_unexpired, purge_stamp, last_purge };
         decide(proposal, &evidence).permit()
     };
     let if_due = |entry: &Entry| {
         permit(entry, image.last_purge(entry.partition.topic.as_str(), entry.topic_id.unwrap_or_default()))
+    };
+    let is_suspended = |entry: &Entry| {
+        let is_postponed =
+            (!may_expire && plane.trash.may_be_needed(entry)) || plane.trash.unexpired_for(entry).is_some();
+        is_postponed && if_due(entry).is_none()
     };
     for (dir, trash) in
         plane.trash.dirs.iter().enumerate().filter(|(dir, _)| !plane.dirs.failed.contains(*dir))
@@ -105,9 +111,8 @@ fn sweep(plane: &PlaneState, image: &Image, may_expire: bool, ignored: i64) -> b
         if !due.is_empty() {
             plane.remove_needed(&mut due);
         }
-        if !due.is_empty() && !may_expire {
+        if !due.is_empty() && trash.has(is_suspended) {
             // An ordinary entry may have the last segment of one whose expiry is suspended.
-            let is_suspended = |it: &Entry| plane.trash.may_be_needed(it) && if_due(it).is_none();
             let ranked = trash.ranked(&is_suspended);
             let needed: BTreeSet<_> =
                 ranked.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, it)| it.path).collect();

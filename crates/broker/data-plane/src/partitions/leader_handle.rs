@@ -384,7 +384,7 @@ impl LeaderHandle {
             state.fail_if_poisoned();
             return Err(LeaderHandleError::Log(error.into()));
         }
-        removal_facts::note_purge(&self.partition, &mut state, offset);
+        removal_facts::note_purge(&mut state, offset, &disposal);
         self.plane.schedule_deletes(&mut state);
         drop(state);
         // Complete the followers' waiting fetches, so that they learn the new log start offset.

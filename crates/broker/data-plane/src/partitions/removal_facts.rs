@@ -5,7 +5,7 @@
 
 use log::Log;
 use model::{NodeId, Offset, TrashCause};
-use removal::{Arrival, DetailFlag};
+use removal::{Arrival, DetailFlag, Disposal};
 use wire::messages::fetch_response::PartitionData;
 
 use crate::partitions::partition::{Partition, PartitionState, ReadParams};
@@ -68,8 +68,8 @@ pub fn encode(
 }
 
 /// Remembers a DeleteRecords that leaves no trash entry from which followers could learn of it.
-pub fn note_purge(partition: &Partition, state: &mut PartitionState, end: Offset) {
-    if removal::is_purged_routinely(partition.name.topic.as_str()) {
+pub fn note_purge(state: &mut PartitionState, end: Offset, disposal: &Disposal) {
+    if matches!(disposal, Disposal::Erase(_)) {
         state.purged = state.purged.max(state.replica.leader_epoch().map(|epoch| (epoch, end)));
     }
 }

@@ -10,17 +10,20 @@
 //! tiering was disabled, the response waits until the manifest is empty: otherwise the records would reappear
 //! when tiering is enabled again.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 use std::time::Duration;
 
 use auth::{Operation, RequestContext, Resource};
 use log::checkpoint::LOG_START;
+use metadata::Image;
 use model::{ErrorCode, NodeId, Offset, TrashCause, is_internal_topic, is_planted};
 use removal::{Proposal, Reason};
 use tokio::time::Instant;
 use wire::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use wire::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
+use crate::majority_access::{AllowingBroker, check_majority_access};
 use crate::partitions::checkpoint;
 use crate::partitions::partition::{Partition, PartitionError, PartitionState};
 use crate::partitions::plane::PlaneState;
@@ -127,22 +130,36 @@ fn advance_all(
             Some(topic_id) => Ok(topic_id.id),
             None => Err(ErrorCode::UnknownTopicOrPartition),
         };
+        let reason = LazyCell::new(|| reason(plane, image, ctx, &topic.name));
         let partitions = topic.partitions.iter().map(|data| {
             let partition = topic_id.and_then(|id| plane.find(image, id, data.partition_index));
             let advanced = partition
                 .map_err(DeleteRecordsError::Code)
-                .and_then(|it| advance_start(plane, ctx, it, data.offset));
+                .and_then(|it| advance_start(plane, &reason, it, data.offset));
             (data.partition_index, advanced)
         });
         let partitions = partitions.collect();
-        (topic.name, partitions)
+        (topic.name.clone(), partitions)
     });
     topics.collect()
 }
 
+/// Returns the reason for a deletion in `topic`. One that would bypass the trash needs the consent of most brokers.
+fn reason(plane: &PlaneState, image: &Image, ctx: &RequestContext, topic: &str) -> Reason {
+    let authorizer = plane.options.config.security.authorizer.as_ref();
+    let allowing = AllowingBroker { id: plane.options.node, authorizer };
+    let is_unconfirmed = removal::is_purged_routinely(topic)
+        && check_majority_access(image, allowing, &ctx.peer, &[Resource::topic(topic)]).is_err();
+    let reason = match is_unconfirmed {
+        true => Reason::new(TrashCause::Unconfirmed, "other brokers may deny this DeleteRecords request"),
+        false => Reason::new(TrashCause::RecordsDeleted, ""),
+    };
+    Reason { principal: ctx.peer.principal.to_string(), ..reason }
+}
+
 fn advance_start(
     plane: &PlaneState,
-    ctx: &RequestContext,
+    reason: &Reason,
     partition: Arc<Partition>,
     offset: i64,
 ) -> Result<PendingDeletion, DeleteRecordsError> {
@@ -163,24 +180,21 @@ fn advance_start(
             .filter(|&offset| offset <= high_watermark)
             .ok_or(DeleteRecordsError::Code(ErrorCode::OffsetOutOfRange))?,
     };
-    let reason =
-        Reason { principal: ctx.peer.principal.to_string(), ..Reason::new(TrashCause::RecordsDeleted, "") };
+    let disposal = Proposal::DeleteRecords { topic: partition.name.topic.as_str(), reason }.disposal();
     if needs_manifest_update {
         // Update the manifest before the local logs, so that the next leader sees either all of the records
         // or none.
-        state.remote.advance_start(below, Some(reason));
-        removal_facts::note_purge(&partition, &mut state, below);
+        state.remote.advance_start(below, Some(reason.clone()));
+        removal_facts::note_purge(&mut state, below, &disposal);
         drop(state);
         return Ok(PendingDeletion { partition, below });
     }
-    let disposal =
-        Proposal::DeleteRecords { topic: partition.name.topic.as_str(), reason: &reason }.disposal();
     if let Err(error) = log.advance_start_offset(below, &disposal) {
         tracing::error!(partition = %partition.name, %error, "cannot delete records");
         state.fail_if_poisoned();
         return Err(PartitionError::from(error).into());
     }
-    removal_facts::note_purge(&partition, &mut state, below);
+    removal_facts::note_purge(&mut state, below, &disposal);
     if state.awaits_clearing() {
         state.remote.schedule();
     }

@@ -17,7 +17,8 @@ const EXPIRY: TrashExpiry = TrashExpiry {
     retention: Duration::from_millis(500),
     purge: 0,
     metadata: MetadataStatus::Current,
-    diverged: Some(RemoteRetention { age: None, bytes: None }),
+    topic: Some(RemoteRetention { age: None, bytes: None }),
+    topic_now: Timestamp::new(1_000),
 };
 
 /// A deletion at time 1,000 in `epoch`, after the purge of time 7.
@@ -104,7 +105,7 @@ fn a_restored_topic_finds_its_diverged_entry_after_tiering_is_disabled() {
     manifest.diverge_at(Offset::new(10));
     manifest.note_diverged(time, 0, LeaderEpoch::new(2));
     manifest.remove_all(Offset::new(10), &trash(2), &[time]);
-    manifest.expire(&TrashExpiry { purge: 8, diverged: None, copying_below: Offset::new(20), ..EXPIRY });
+    manifest.expire(&TrashExpiry { purge: 8, topic: None, copying_below: Offset::new(20), ..EXPIRY });
     assert!(manifest.segment_to_copy(Offset::new(10), Some(time)).is_some());
 }
 
@@ -194,14 +195,36 @@ fn diverged_segments_stay_for_both_retention_times_unless_they_are_purged() {
         manifest.diverge_at(Offset::ZERO);
         (0..2).for_each(|_| manifest.note_diverged(Timestamp::new(1_000), 7, LeaderEpoch::new(3)));
         assert_eq!(show(&manifest), "from 0: , trash 0..20");
-        let diverged = Some(RemoteRetention { age: age.map(Duration::from_millis), bytes: None });
-        manifest.expire(&TrashExpiry { now: Timestamp::new(now), purge, diverged, ..EXPIRY });
+        let (now, topic) =
+            (Timestamp::new(now), Some(RemoteRetention { age: age.map(Duration::from_millis), bytes: None }));
+        manifest.expire(&TrashExpiry { now, purge, topic, topic_now: now, ..EXPIRY });
         format_segments(manifest.diverged())
     };
     assert_eq!(remaining(1_400, Some(1), 7), "0..10 10..20");
     assert_eq!(remaining(9_000, None, 7), "0..10 10..20");
     assert_eq!(remaining(1_600, Some(1_000), 7), "10..20");
     assert_eq!(remaining(1_000, None, 8), "");
+}
+
+#[test]
+fn segments_that_a_clock_in_doubt_removed_stay_until_they_expire_by_the_confirmed_time() {
+    let Removal::Trash(note) = trash(3) else { panic!("it is a trash entry") };
+    let mut manifest = manifest("0..10@100 10..20@300 20..30@900", &[]);
+    manifest.advance_start(
+        Offset::new(20),
+        &Removal::Trash(TrashNote { cause: TrashCause::ClockInDoubt, ..note }),
+    );
+    let topic = Some(RemoteRetention { age: Some(Duration::from_millis(600)), bytes: None });
+    let at = |topic_now| TrashExpiry {
+        now: Timestamp::new(5_000),
+        topic,
+        topic_now: Timestamp::new(topic_now),
+        ..EXPIRY
+    };
+    assert_eq!(at(800).expires_at(&manifest.trash()[0]), Some(Timestamp::new(5_100)));
+    assert!(!manifest.has_expired(&at(900)));
+    assert!(manifest.has_expired(&at(901)));
+    assert!(manifest.has_expired(&TrashExpiry { purge: 8, ..at(900) }));
 }
 
 #[test]

@@ -507,6 +507,7 @@ fn report_trash(id: i32, cause: &str, entries: &[&TrashEntry], report: &mut Heal
     };
     let end = match entries.iter().map(|it| it.expires_at).filter(|time| *time >= 0).min() {
         Some(time) => format!("They expire from {} on", text::time(time)),
+        None if code == "clock-removed-records" => "They stay while the topic's retention.ms is unlimited".to_owned(),
         None => "They do not expire: this report ends once their directories are archived outside the log directories".to_owned(),
     };
     let fix = format!(

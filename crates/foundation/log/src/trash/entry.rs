@@ -122,6 +122,11 @@ impl Entry {
         }
     }
 
+    /// Returns the largest timestamp of its records. The time of the deletion stands for an unknown one.
+    pub fn newest(&self) -> Timestamp {
+        self.segment_ends.values().map(|it| it.newest.unwrap_or(self.time)).max().unwrap_or(self.time)
+    }
+
     /// Whether it advanced the log start offset of the log as it is now.
     pub fn precedes_log(&self) -> bool {
         self.reason.cause.advances_start() && self.last_of_log.is_none()

@@ -89,10 +89,10 @@ fn a_follower_keeps_the_records_that_a_leader_without_tiering_has_deleted() {
     run(async {
         let (mut cluster, client, _, _) = start_tiered(3, TIERED, &CONFIGS).await;
         cluster.extra = "";
-        faulty::restart(&mut cluster, 3).await;
+        cluster.restart(3).await;
         wait_for_isr(&client, "t", "2 [2, 3]").await;
         cluster.extra = TIERED;
-        faulty::restart(&mut cluster, 2).await;
+        cluster.restart(2).await;
         wait_for_isr(&client, "t", "3 [2, 3]").await;
         let leader = cluster.client(3).await;
         write(&leader, 0..20).await;
@@ -218,6 +218,28 @@ fn an_expired_manifest_does_not_hide_newer_records_that_another_storage_received
         sleep(Duration::from_secs(120)).await;
         let stalls = faulty::stalls(&cluster.client(2).await).await;
         assert!(!stalls.contains("are stalled"), "the first local record has expired: {stalls}");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn segments_that_a_step_of_the_time_removed_stay_in_the_trash_until_they_expire() {
+    run(async {
+        let settings = format!("{TIERED}log.trash.retention.ms=10000\n").leak();
+        let limits = [("message.timestamp.type", "LogAppendTime"), ("retention.ms", "90000")];
+        let (mut cluster, client, leader, _) =
+            start_tiered(2, settings, &[&CONFIGS[..], &limits].concat()).await;
+        write(&leader, 0..20).await;
+        wait_for_local_start(&leader, 10).await;
+        for node in [1, 2] {
+            cluster.set_clock_error(node, 3_600_000);
+        }
+        sleep(Duration::from_secs(60)).await;
+        let entries = trash::entries(&client).await;
+        let first = entries.iter().find(|it| it.start_offset == 0);
+        assert!(first.is_some_and(|it| it.is_remote && it.cause == "clock-in-doubt"), "{entries:?}");
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(trash::describe(&client).await, [""; 0]);
         cluster.stop_all().await;
     });
 }

@@ -26,15 +26,16 @@ pub fn retain(
     state: &mut PartitionState,
 ) -> Result<usize, LogError> {
     let Some(loaded) = state.loaded_manifest().cloned() else { return Ok(0) };
-    let TrashRules { mut retention, evidence, .. } = TrashRules::of(plane, partition, state);
+    let (manifest, rules) = (&loaded.manifest, TrashRules::of(plane, partition, state));
+    let expired = rules.start_after_retention(manifest, state);
+    let TrashRules { mut retention, evidence, .. } = rules;
     let (local, unverified, wall) = (local_retention(state), first_unverified(state), evidence.time.presumed);
     let committed = state.replica.high_watermark();
     retention.uploads_promptly = uploads_promptly(plane, state);
-    let (total, purged_end) = (remote_retention(state), removal_facts::purged_end(state));
+    let purged_end = removal_facts::purged_end(state);
     // The followers would drop their copies too.
     let differs = crate::integrity::differing_peer(state).is_some();
     let Some(log) = &mut state.log else { return Ok(0) };
-    let manifest = &loaded.manifest;
     let uploaded = match is_planted!(UncopiedDeleted) {
         true => committed,
         false => manifest.end().unwrap_or(Offset::ZERO).min(unverified.unwrap_or(committed)).min(committed),
@@ -57,7 +58,6 @@ pub fn retain(
         log.record_last_deleted_batch(end);
         count += log.delete_segments_below(end, &disposal)?;
     }
-    let expired = manifest.start_after_retention(&total, wall, local_only_bytes(log, manifest));
     if manifest.end().is_some_and(|end| expired < end) {
         return Ok(count);
     }
@@ -84,18 +84,18 @@ pub fn retain(
     Ok(count)
 }
 
-/// Returns the offsets whose remote copy must be verified before retention can continue.
+/// Returns the offsets whose remote copy must be verified before retention can continue, and move the start to `start`.
 pub fn next_verification(
     state: &mut PartitionState,
     manifest: &Manifest,
+    start: Offset,
     wall: Timestamp,
 ) -> Result<Option<Range<Offset>>, LogError> {
     let Some((from, end)) = first_unverified(state).zip(manifest.end()) else { return Ok(None) };
-    let (local, total) = (local_retention(state), remote_retention(state));
+    let local = local_retention(state);
     let Some(log) = state.log.as_mut().filter(|_| from < end) else { return Ok(None) };
     // The timestamps and sizes of another history must not expire local records either.
-    let expired = manifest.start_after_retention(&total, wall, local_only_bytes(log, manifest));
-    let expired = expired.max(log.start_after_retention(&local, wall, end)?);
+    let expired = start.min(end).max(log.start_after_retention(&local, wall, end)?);
     Ok((from < expired).then_some(from..expired))
 }
 
@@ -107,10 +107,9 @@ pub fn start_after_retention(
     manifest: &Manifest,
 ) -> Offset {
     let Some(log) = &state.log else { return manifest.start() };
-    let rules = TrashRules::of(plane, partition, state);
-    let wall = plane.time_of_confirmation(rules.evidence.time.presumed);
-    let due = manifest.start_after_retention(&remote_retention(state), wall, local_only_bytes(log, manifest));
-    let start = rules.start_after_retention(manifest, due, state);
+    let mut rules = TrashRules::of(plane, partition, state);
+    rules.evidence.time.presumed = plane.time_of_confirmation(rules.evidence.time.presumed);
+    let start = rules.start_after_retention(manifest, state);
     let start =
         if manifest.end().is_some_and(|end| start >= end) { start.max(log.start_offset()) } else { start };
     start.max(state.remote.start())
@@ -176,9 +175,4 @@ fn local_retention(state: &PartitionState) -> RetentionLimits {
 /// Returns the first local offset whose remote copy is not known to be equal.
 fn first_unverified(state: &PartitionState) -> Option<Offset> {
     Some(state.remote.verified.end().max(state.log.as_ref()?.start_offset()))
-}
-
-/// Returns the size of the local log that is not uploaded.
-fn local_only_bytes(log: &log::Log, manifest: &Manifest) -> u64 {
-    log.bytes_from(manifest.end().unwrap_or(Offset::ZERO))
 }

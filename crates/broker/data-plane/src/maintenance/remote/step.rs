@@ -205,12 +205,12 @@ fn decide(
         return Ok(if needs_manifest { TieringAction::LoadManifest } else { TieringAction::Idle });
     };
     let manifest = &loaded.manifest;
-    if let Some(due) = local::next_verification(&mut state, manifest, wall)? {
+    let start = local::start_after_retention(plane, partition, &state, manifest);
+    if let Some(due) = local::next_verification(&mut state, manifest, start, wall)? {
         // DeleteRecords must not wait for a backlog of verifications.
         let deleted = Some(state.remote.start()).filter(|it| *it > manifest.start());
         return Ok(deleted.map_or(TieringAction::Verify(due), TieringAction::Delete));
     }
-    let start = local::start_after_retention(plane, partition, &state, manifest);
     let is_needed = manifest.segments().first().is_none_or(|first| first.end > start);
     if !is_needed || has_expired || state.remote.start() > manifest.start() {
         return Ok(TieringAction::Delete(start));

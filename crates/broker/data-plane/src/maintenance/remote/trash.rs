@@ -37,13 +37,14 @@ impl TrashRules {
         };
         let evidence = plane.retention_evidence(topic_id, state.dir, &retention);
         let settled = if evidence.trash_retention.is_zero() { retention.limits } else { retention.settled() };
-        let diverged = RemoteRetention { age: settled.age, bytes: settled.bytes };
+        let of_topic = RemoteRetention { age: settled.age, bytes: settled.bytes };
         let expiry = TrashExpiry {
             now: plane.options.clock.agreed_for(evidence.trash_retention).confirmed,
             metadata: evidence.metadata,
             retention: evidence.trash_retention,
             purge: metadata.image.last_purge(topic.as_str(), topic_id).unwrap_or(0),
-            diverged: state.settings.topic.remote.is_enabled.then_some(diverged),
+            topic: state.settings.topic.remote.is_enabled.then_some(of_topic),
+            topic_now: evidence.time.confirmed,
             held_below: Offset::ZERO,
             copying_below: Offset::ZERO,
         };
@@ -71,9 +72,10 @@ impl TrashRules {
         self
     }
 
-    /// Returns the start of `manifest` without the segments below `due` that retention may remove now.
-    pub fn start_after_retention(&self, manifest: &Manifest, due: Offset, state: &PartitionState) -> Offset {
-        self.plan_retention(manifest, due, state).last().map_or(manifest.start(), |(end, _)| *end)
+    /// Returns the start of `manifest` without the segments that retention may remove now.
+    pub fn start_after_retention(&self, manifest: &Manifest, state: &PartitionState) -> Offset {
+        let end = manifest.end().unwrap_or_default();
+        self.plan_retention(manifest, end, state).last().map_or(manifest.start(), |(end, _)| *end)
     }
 
     /// Advances the start of `manifest`: as far as retention explains, then as far as was requested, and then to `start`.
@@ -82,11 +84,9 @@ impl TrashRules {
             self.advance_to(manifest, end, &disposal);
         }
         if let Some(reason) = state.remote.start_reason() {
-            let proposal = match reason.cause {
-                TrashCause::RecordsDeleted if !self.is_copy_source => {
-                    Proposal::DeleteRecords { topic: self.topic.as_str(), reason }
-                }
-                _ => Proposal::Other { is_empty: false, reason },
+            let proposal = match self.is_copy_source {
+                true => Proposal::Other { is_empty: false, reason },
+                false => Proposal::DeleteRecords { topic: self.topic.as_str(), reason },
             };
             self.advance_to(manifest, state.remote.start().min(start), &proposal.disposal());
         }

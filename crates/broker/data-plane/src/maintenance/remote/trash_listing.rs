@@ -197,7 +197,7 @@ fn of_leader(
         }
         // Segments that expired by a wrong clock can return under the same limits.
         let is_retained = note.cause == TrashCause::Expired
-            && expiry.diverged.is_some_and(|topic| {
+            && expiry.topic.is_some_and(|topic| {
                 topic.bytes.is_none() && entry.segments.iter().any(|it| topic.retains(it, expiry.now))
             });
         let last = manifest.segment_to_copy(offsets.end.plus(-1), entry.is_diverged().then_some(note.time));
