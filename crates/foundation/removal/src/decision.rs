@@ -210,7 +210,7 @@ fn by_limits(records: &Records, retention: &Retention, evidence: &Evidence) -> D
         // `doctor` does not report the result of a command, so that cause must hide no wrong clock or timestamp.
         let is_requested = !reason.cause.is_unrequested();
         if is_requested && !limits.remove(records, time.confirmed) {
-            return clock_in_doubt(settled);
+            return clock_in_doubt(retention);
         }
         if is_requested
             && limits.age.is_some_and(|age| records.times.are_late(age))
@@ -240,7 +240,7 @@ fn by_limits(records: &Records, retention: &Retention, evidence: &Evidence) -> D
         return expired_on_arrival(records, limits);
     }
     if !plausible.remove(records, time.confirmed) {
-        return clock_in_doubt(settled);
+        return clock_in_doubt(retention);
     }
     if let Some(reason) =
         retention.protections.iter().find_map(|it| it.retention_reason(records, time.confirmed))
@@ -433,7 +433,10 @@ fn trash(cause: TrashCause, detail: &str) -> Decision {
     Decision::Trash(Reason::new(cause, detail))
 }
 
-fn clock_in_doubt(limits: RetentionLimits) -> Decision {
+fn clock_in_doubt(retention: &Retention) -> Decision {
+    let settled = retention.settled();
+    // The entry waits for this age, so a topic that has just got its first limit needs one too.
+    let limits = RetentionLimits { age: settled.age.or(retention.limits.age), ..settled };
     let text = "the broker's clock jumped or differs from the cluster's time";
     Decision::Trash(Reason::new(TrashCause::ClockInDoubt, text).kept_by(limits))
 }

@@ -649,6 +649,22 @@ fn an_entry_expires_by_confirmed_time_and_is_purged_at_any_time() {
 }
 
 #[test]
+fn records_in_doubt_have_an_age_to_wait_for_although_their_topic_was_just_unlimited() {
+    let change = (RetentionLimits::default(), Reason::new(TrashCause::RetentionChanged, ""));
+    let limited = Retention { change: Some(change), ..retention(Some(HOUR), None) };
+    let ahead = Evidence {
+        time: AgreedTime { presumed: ago(-2 * HOUR), stamp: ago(-2 * HOUR), ..SOUND.time },
+        ..SOUND
+    };
+    let Decision::Trash(reason) =
+        decide(Proposal::Retention { records: aged(0), retention: &limited }, &ahead)
+    else {
+        panic!("the later clock has expired them")
+    };
+    assert_eq!((reason.cause, reason.kept_by), (TrashCause::ClockInDoubt, Some(limited.limits)));
+}
+
+#[test]
 fn unexpired_records_leave_the_trash_only_if_they_are_purged_or_it_is_turned_off() {
     let entry = |last_purge| Proposal::Entry {
         time: ago(HOUR + 1),
