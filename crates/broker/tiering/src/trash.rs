@@ -42,8 +42,8 @@ pub struct TrashExpiry {
     /// The topic's retention, which diverged segments and those that
     /// [wait for their expiry](TrashCause::waits_for_expiry) must have exceeded too. `None` if tiering is disabled.
     pub topic: Option<RemoteRetention>,
-    /// The confirmed time for that retention.
-    pub topic_now: Timestamp,
+    /// The time for that retention.
+    pub topic_time: AgreedTime,
     /// Only a purge erases the entries that start below this offset, because a restore may need them.
     pub held_below: Offset,
     /// Nothing erases the segments that start below this offset, because a restored topic has yet to copy them.
@@ -57,7 +57,8 @@ impl TrashExpiry {
         let topic = self.topic.filter(|_| entry.is_other_history() || entry.note.cause.waits_for_expiry());
         let newest = entry.segments.iter().map(|it| it.max_timestamp).max();
         let Some((topic, newest)) = topic.zip(newest) else { return Some(own) };
-        Some(own.max(self.now.after(time_until_age(newest, self.topic_now, topic.age?))))
+        let AgreedTime { confirmed, stamp, .. } = self.topic_time;
+        Some(own.max(stamp.after(time_until_age(newest, confirmed, topic.age?))))
     }
 
     /// Whether a purge covers the entry.
@@ -100,7 +101,7 @@ impl TrashExpiry {
     }
 
     fn topic_retains(&self, segment: &RemoteSegment) -> bool {
-        self.topic.is_some_and(|topic| topic.retains(segment, self.topic_now))
+        self.topic.is_some_and(|topic| topic.retains(segment, self.topic_time.confirmed))
     }
 }
 

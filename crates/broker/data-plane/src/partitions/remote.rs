@@ -410,7 +410,8 @@ impl RemoteLog {
     pub fn advance_start(&mut self, start: Offset, reason: Option<Reason>) {
         if start > self.start {
             // Ordinary retention must not hide an earlier deletion that the manifest does not have yet.
-            let reason = reason.filter(|it| !it.cause.is_ordinary() || self.start_reason.is_none());
+            let is_retention = |it: &Reason| it.cause.is_ordinary() && it.principal.is_empty();
+            let reason = reason.filter(|it| !is_retention(it) || self.start_reason.is_none());
             (self.start, self.start_reason) = (start, reason.or(self.start_reason.take()));
         }
         self.schedule();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::{LeaderEpoch, MetadataStatus, Offset, Timestamp, TrashCause};
+use model::{AgreedTime, LeaderEpoch, MetadataStatus, Offset, Timestamp, TrashCause};
 
 use super::{ENTRIES_MAX, RemoteRestore, Removal, TrashExpiry};
 use crate::listing::tests::listing;
@@ -18,7 +18,7 @@ const EXPIRY: TrashExpiry = TrashExpiry {
     purge: 0,
     metadata: MetadataStatus::Current,
     topic: Some(RemoteRetention { age: None, bytes: None }),
-    topic_now: Timestamp::new(1_000),
+    topic_time: AgreedTime::exact(Timestamp::new(1_000)),
 };
 
 /// A deletion at time 1,000 in `epoch`, after the purge of time 7.
@@ -197,7 +197,7 @@ fn diverged_segments_stay_for_both_retention_times_unless_they_are_purged() {
         assert_eq!(show(&manifest), "from 0: , trash 0..20");
         let (now, topic) =
             (Timestamp::new(now), Some(RemoteRetention { age: age.map(Duration::from_millis), bytes: None }));
-        manifest.expire(&TrashExpiry { now, purge, topic, topic_now: now, ..EXPIRY });
+        manifest.expire(&TrashExpiry { now, purge, topic, topic_time: AgreedTime::exact(now), ..EXPIRY });
         format_segments(manifest.diverged())
     };
     assert_eq!(remaining(1_400, Some(1), 7), "0..10 10..20");
@@ -215,10 +215,11 @@ fn segments_that_a_clock_in_doubt_removed_stay_until_they_expire_by_the_confirme
         &Removal::Trash(TrashNote { cause: TrashCause::ClockInDoubt, ..note }),
     );
     let topic = Some(RemoteRetention { age: Some(Duration::from_millis(600)), bytes: None });
-    let at = |topic_now| TrashExpiry {
-        now: Timestamp::new(5_000),
+    let now = Timestamp::new(5_000);
+    let at = |confirmed| TrashExpiry {
+        now,
         topic,
-        topic_now: Timestamp::new(topic_now),
+        topic_time: AgreedTime { confirmed: Timestamp::new(confirmed), ..AgreedTime::exact(now) },
         ..EXPIRY
     };
     assert_eq!(at(800).expires_at(&manifest.trash()[0]), Some(Timestamp::new(5_100)));

@@ -44,7 +44,7 @@ impl TrashRules {
             retention: evidence.trash_retention,
             purge: metadata.image.last_purge(topic.as_str(), topic_id).unwrap_or(0),
             topic: state.settings.topic.remote.is_enabled.then_some(of_topic),
-            topic_now: evidence.time.confirmed,
+            topic_time: evidence.time,
             held_below: Offset::ZERO,
             copying_below: Offset::ZERO,
         };
@@ -238,7 +238,9 @@ mod tests {
 
     #[test]
     fn only_delete_records_bypasses_the_trash_of_a_repartition_topic() {
-        for (cause, entries) in [(TrashCause::RecordsDeleted, 0), (TrashCause::ClockInDoubt, 1)] {
+        for (cause, entries) in
+            [(TrashCause::RecordsDeleted, 0), (TrashCause::ClockInDoubt, 1), (TrashCause::Unconfirmed, 1)]
+        {
             run(async move {
                 let mut harness = Harness::open_configured(&disk(), "").await;
                 harness
@@ -248,7 +250,11 @@ mod tests {
                 let partition = plane.partitions().remove(0);
                 let (mut state, mut manifest, start) =
                     (partition.write(), Manifest::default(), Offset::new(5));
-                state.remote.advance_start(start, Some(Reason::new(cause, "")));
+                // The manifest does not have the earlier request yet.
+                for (start, cause) in [(Offset::new(1), TrashCause::RecordsDeleted), (start, cause)] {
+                    let reason = Reason { principal: "User:app".to_owned(), ..Reason::new(cause, "") };
+                    state.remote.advance_start(start, Some(reason));
+                }
                 TrashRules::of(plane, &partition, &state).advance_start(&mut manifest, start, &state);
                 assert_eq!(manifest.trash().len(), entries, "{cause}");
             });
