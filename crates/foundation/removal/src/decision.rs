@@ -207,12 +207,11 @@ fn by_limits(records: &Records, retention: &Retention, evidence: &Evidence) -> D
         if retention.file_wait.is_some_and(|it| !it.remove(records, time.presumed)) {
             return RETAIN;
         }
-        // `doctor` does not report the result of a command, so that cause must hide no wrong clock or timestamp.
-        let is_requested = !reason.cause.is_unrequested();
-        if is_requested && !limits.remove(records, time.confirmed) {
+        if !limits.remove(records, time.confirmed) {
             return clock_in_doubt(retention);
         }
-        if is_requested
+        // `doctor` does not report the result of a command, so that cause must hide no wrong timestamp.
+        if !reason.cause.is_unrequested()
             && limits.age.is_some_and(|age| records.times.are_late(age))
             && records.times.are_unexplained_by(retention.changed_at)
         {

@@ -122,6 +122,16 @@ fn a_changed_limit_erases_only_what_the_earlier_one_did() {
 }
 
 #[test]
+fn a_change_of_the_files_does_not_hide_a_clock_in_doubt() {
+    let change = Some((retention(Some(HOUR), None).limits, Reason::new(TrashCause::NodeConfigChanged, "")));
+    let retention = &Retention { change, ..retention(Some(7), None) };
+    check(
+        Proposal::Retention { records: aged(8), retention },
+        "node-config-changed clock-in-doubt node-config-changed wait",
+    );
+}
+
+#[test]
 fn retention_erases_only_the_records_that_were_written_after_a_restore() {
     let restored = "retention-changed retention-changed retention-changed wait";
     for limits in [retention(Some(HOUR), None), retention(None, Some(5_000))] {
