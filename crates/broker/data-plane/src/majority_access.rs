@@ -65,3 +65,47 @@ fn acls_for(image: &Image, resources: &[Resource<'_>]) -> Acls {
     }
     acls
 }
+
+#[cfg(test)]
+mod tests {
+    use record_schemas::metadata::{AccessControlEntryRecord, MetadataRecord, RegisterBrokerRecord};
+
+    use super::*;
+    use crate::tests::{Harness, disk, request_context, run};
+
+    /// Allows `principal` to delete the topic `t`.
+    fn acl(id: u128, principal: String) -> MetadataRecord {
+        MetadataRecord::from(AccessControlEntryRecord {
+            id: model::Uuid::from_u128(id),
+            resource_type: 2,
+            resource_name: "t".to_owned(),
+            pattern_type: 3,
+            principal,
+            host: ANY.to_owned(),
+            operation: 6,
+            permission_type: 3,
+        })
+    }
+
+    #[test]
+    fn brokers_with_unknown_settings_allow_only_what_the_acls_allow_once_there_are_any() {
+        run(async {
+            let (mut harness, ctx) = (Harness::open(&disk(), true).await, request_context(0));
+            let broker =
+                |broker_id| RegisterBrokerRecord { broker_id, ..RegisterBrokerRecord::default() }.into();
+            let allowing = AllowingBroker { id: NodeId::new(1), authorizer: None };
+            for (records, expected) in [
+                (Vec::from([1, 2, 3].map(broker)), Ok(())),
+                (vec![acl(7, "User:other".to_owned())], Err(Vec::from([2, 3].map(NodeId::new)))),
+                (vec![acl(8, ctx.peer.principal.to_string())], Ok(())),
+            ] {
+                harness.publish(records);
+                let image = &harness.data.plane.options.published.get().image;
+                assert_eq!(
+                    check_majority_access(image, allowing, &ctx.peer, &[Resource::topic("t")]),
+                    expected
+                );
+            }
+        });
+    }
+}

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::{ErrorCode, LeaderEpoch, Timestamp, TopicId};
+use model::{ErrorCode, LeaderEpoch, TopicId};
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
 use wire::messages::{OffsetCommitRequest, OffsetCommitResponse, from_wire_uuid};
@@ -169,12 +169,8 @@ fn committed(
         leader_epoch: LeaderEpoch::from_wire(partition.committed_leader_epoch),
         metadata: offsets::intern_metadata(op.validate_metadata(&partition.committed_metadata)?),
         committed_at: op.now.time,
-        expires_at: retention.map(|retention| add_duration(op.now.time, retention)),
+        expires_at: retention.map(|retention| op.now.time.after(retention)),
         // A record version has either an expiration time or a topic ID, never both.
         topic_id: if retention.is_some() { TopicId::ZERO } else { op.topic_id_to_store(topic_id) },
     })
-}
-
-fn add_duration(time: Timestamp, duration: Duration) -> Timestamp {
-    Timestamp::new(time.get().saturating_add(i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)))
 }
