@@ -132,8 +132,8 @@ pub struct RemoteLog {
     /// Remote records below this offset are not served: they were deleted, or tiering was disabled for a while.
     /// It is held only in memory until the manifest catches up, so DeleteRecords waits for the manifest.
     start: Offset,
-    /// The reason for deleting the records below `start` that the manifest still has.
-    start_reason: Option<Reason>,
+    /// The removals below `start` that the manifest does not have yet, each with its end, in ascending order.
+    removals: Vec<(Offset, Reason)>,
     /// The start of the whole log according to a leader that could not write it to the manifest yet.
     pub leader_start: Option<Offset>,
     /// The partition's last restore in place.
@@ -283,7 +283,7 @@ impl RemoteLog {
             verified: VerifiedUploads::default(),
             cleared: None,
             start: Offset::ZERO,
-            start_reason: None,
+            removals: Vec::new(),
             leader_start: None,
             restore: None,
             cleared_manifest: None,
@@ -313,9 +313,9 @@ impl RemoteLog {
 
     /// Installs the manifest that this leader last committed.
     pub fn set_manifest(&mut self, loaded_manifest: LoadedManifest) {
-        if loaded_manifest.manifest.start() >= self.start {
-            (self.start, self.start_reason) = (loaded_manifest.manifest.start(), None);
-        }
+        let committed = loaded_manifest.manifest.start();
+        self.start = self.start.max(committed);
+        self.removals.retain(|(end, _)| *end > committed);
         (self.fails_until, self.enabled_in) = (None, None);
         self.loaded_manifest = Some(loaded_manifest);
     }
@@ -409,17 +409,23 @@ impl RemoteLog {
     /// There is no `reason` if ordinary retention has erased local records.
     pub fn advance_start(&mut self, start: Offset, reason: Option<Reason>) {
         if start > self.start {
-            // Ordinary retention must not hide an earlier deletion that the manifest does not have yet.
-            let is_retention = |it: &Reason| it.cause.is_ordinary() && it.principal.is_empty();
-            let reason = reason.filter(|it| !is_retention(it) || self.start_reason.is_none());
-            (self.start, self.start_reason) = (start, reason.or(self.start_reason.take()));
+            self.start = start;
+            self.removals.pop_if(|(_, last)| reason.as_ref() == Some(last));
+            self.removals.extend(reason.map(|it| (start, it)));
         }
         self.schedule();
     }
 
-    /// Returns the reason for deleting the records below [`RemoteLog::start`] that the manifest still has.
-    pub fn start_reason(&self) -> Option<&Reason> {
-        self.start_reason.as_ref()
+    /// Returns the removals below [`RemoteLog::start`] that the manifest does not have yet, each with its end.
+    pub fn removals(&self) -> &[(Offset, Reason)] {
+        &self.removals
+    }
+
+    fn lower_start(&mut self, start: Offset) {
+        self.start = self.start.min(start);
+        for (end, _) in &mut self.removals {
+            *end = start.min(*end);
+        }
     }
 
     /// Notes the partition's last restore. After a new one in place, only the manifest knows the log start offset.
@@ -431,11 +437,11 @@ impl RemoteLog {
         });
         match restore.filter(|_| restore != self.restore) {
             Some(_) if is_tiered => {
-                (self.start, self.start_reason, self.leader_start) = (Offset::ZERO, None, None);
+                (self.start, self.removals, self.leader_start) = (Offset::ZERO, Vec::new(), None);
                 self.schedule();
             }
             // Only the remote records below the restored log stay hidden.
-            Some(new) => self.start = self.start.min(new.local),
+            Some(new) => self.lower_start(new.local),
             None => {}
         }
         self.restore = restore;

@@ -83,12 +83,12 @@ impl TrashRules {
         for (end, disposal) in self.plan_retention(manifest, start, state) {
             self.advance_to(manifest, end, &disposal);
         }
-        if let Some(reason) = state.remote.start_reason() {
+        for (end, reason) in state.remote.removals() {
             let proposal = match self.is_copy_source {
                 true => Proposal::Other { is_empty: false, reason },
                 false => Proposal::DeleteRecords { topic: self.topic.as_str(), reason },
             };
-            self.advance_to(manifest, state.remote.start().min(start), &proposal.disposal());
+            self.advance_to(manifest, start.min(*end), &proposal.disposal());
         }
         let unexplained = Reason::new(
             TrashCause::FollowedLeader,
@@ -252,13 +252,31 @@ mod tests {
                     (partition.write(), Manifest::default(), Offset::new(5));
                 // The manifest does not have the earlier request yet.
                 for (start, cause) in [(Offset::new(1), TrashCause::RecordsDeleted), (start, cause)] {
-                    let reason = Reason { principal: "User:app".to_owned(), ..Reason::new(cause, "") };
-                    state.remote.advance_start(start, Some(reason));
+                    state.remote.advance_start(start, Some(Reason::new(cause, "")));
                 }
                 TrashRules::of(plane, &partition, &state).advance_start(&mut manifest, start, &state);
                 assert_eq!(manifest.trash().len(), entries, "{cause}");
             });
         }
+    }
+
+    #[test]
+    fn each_removal_that_the_manifest_lacks_keeps_its_cause() {
+        use TrashCause::{ClockInDoubt, Expired, RecordsDeleted};
+        run(async move {
+            let mut harness = Harness::open_configured(&disk(), "").await;
+            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1], 1)]).await;
+            let plane = &harness.data.plane;
+            let partition = plane.partitions().remove(0);
+            let (mut state, mut manifest) = (partition.write(), Manifest::default());
+            for (end, cause) in [(2, ClockInDoubt), (4, RecordsDeleted), (6, RecordsDeleted), (8, Expired)] {
+                state.remote.advance_start(Offset::new(end), Some(Reason::new(cause, "")));
+            }
+            TrashRules::of(plane, &partition, &state).advance_start(&mut manifest, Offset::new(8), &state);
+            let entries =
+                Vec::from_iter(manifest.trash().iter().map(|it| (it.offsets.end.get(), it.note.cause)));
+            assert_eq!(entries, [(2, ClockInDoubt), (6, RecordsDeleted), (8, Expired)]);
+        });
     }
 
     #[test]
