@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use log::trash::Entry;
-use model::{AgreedTime, Offset, TrashCause};
+use model::{Offset, TrashCause};
 use private_rpc::diagnosis::{LogStartFacts, ReplicaStart};
 use removal::{Detail, DetailFlag};
 
@@ -144,11 +144,10 @@ fn describe_entries(
         let age_ms = u128::try_from(now.get() - entry.time.get()).unwrap_or(0);
         settings.retention().and_then(|it| it.age).is_some_and(|limit| age_ms > limit.as_millis())
     };
-    let (followed, mut explained): (Vec<Entry>, Vec<Entry>) = entries
+    let (followed, explained): (Vec<Entry>, Vec<Entry>) = entries
         .into_iter()
         .filter(|it| !is_by_file_time(&it.reason.detail))
         .partition(|it| is_followed(it) && !has_expired(it) && !settings.follows_source_start());
-    explained.retain(|it| !is_by_unnoticed_clock(plane, it));
     Some(ReplicaStart {
         topic: metadata.image.topic_by_id(topic)?.name.to_string(),
         partition: index.get(),
@@ -173,47 +172,4 @@ fn is_followed(entry: &Entry) -> bool {
 /// Whether only the time of this replica's file, which may be wrong, has removed the records of an entry.
 fn is_by_file_time(detail: &Detail) -> bool {
     detail.flag == Some(DetailFlag::FileTime)
-}
-
-/// Whether `entry` is unreported, although the clock that removed its records has been set back since. A new broker without
-/// other clocks cannot notice that its own is ahead.
-fn is_by_unnoticed_clock(plane: &PlaneState, entry: &Entry) -> bool {
-    let time = plane.options.clock.agreed();
-    entry.reason.cause == TrashCause::Unconfirmed
-        && time.is_known()
-        && entry.time.get().saturating_sub(time.confirmed.get()) > AgreedTime::TOLERANCE_MS
-        && !plane.trash.is_reported(entry)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use log::trash::{Disposal, Reason};
-
-    use super::*;
-    use crate::tests::compacted::append_tombstones;
-    use crate::tests::{Harness, TOPIC, disk, partition, run, topic};
-
-    #[test]
-    fn an_unconfirmed_removal_by_a_clock_that_was_ahead_explains_no_log_start() {
-        run(async {
-            let mut harness = Harness::open(&disk(), true).await;
-            harness.apply_records(vec![topic(TOPIC, "t"), partition(TOPIC, 0, &[1, 2], 1)]).await;
-            let plane = harness.data.plane.clone();
-            let replica = plane.partitions().remove(0);
-            let mut state = replica.write();
-            let log = state.log.as_mut().expect("it is online");
-            append_tombstones(log);
-            let disposal = Disposal::Trash(Reason::new(TrashCause::Unconfirmed, ""));
-            log.delete_segments_below(Offset::new(3), &disposal).expect("no fault");
-            for (lead, is_explained) in [(Duration::ZERO, true), (Duration::from_secs(60), false)] {
-                let mut entries = plane.trash.dirs[state.dir].entries(|_| true);
-                entries[0].time = entries[0].time.after(lead);
-                let start = describe_entries(&plane, replica.key, &state.settings, entries)
-                    .expect("the topic exists");
-                assert_eq!(start.explained_end > 0, is_explained);
-            }
-        });
-    }
 }

@@ -25,7 +25,7 @@ pub struct VersionedImage {
     pub end_offset: Offset,
     /// The leader epoch of the last batch in the image.
     pub epoch: LeaderEpoch,
-    /// The timestamp of that batch.
+    /// The timestamp of that batch, by the controller's clock. In ZooKeeper mode, that of this node's registration.
     pub timestamp: Timestamp,
     /// Present while the metadata comes from ZooKeeper. `end_offset` then counts this node's own updates.
     pub zookeeper: Option<Arc<ZooKeeperView>>,
@@ -218,12 +218,12 @@ impl MetadataLoader {
         records: &[MetadataRecord],
         view: ZooKeeperView,
         position: Offset,
-        now: Timestamp,
+        timestamp: Timestamp,
     ) -> Result<MetadataDelta, ReplayError> {
         assert!(position > self.versioned.end_offset, "the position of the metadata only grows");
         let mut changes = MetadataDelta::default();
         records.iter().try_for_each(|record| self.versioned.image.replay(position, record, &mut changes))?;
-        (self.versioned.end_offset, self.versioned.timestamp) = (position, now);
+        (self.versioned.end_offset, self.versioned.timestamp) = (position, timestamp);
         self.versioned.zookeeper = Some(Arc::new(view));
         self.publish(changes.clone());
         Ok(changes)

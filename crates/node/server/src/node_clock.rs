@@ -155,6 +155,12 @@ impl NodeClock {
         self.update(|state, reading| state.compare(peers, reading));
     }
 
+    /// Notes the `time` at which a controller has registered this broker, which has no records. Without other clocks,
+    /// nothing else would show that its clock has been ahead since its first start.
+    pub(crate) fn observe_registration(&self, time: Timestamp) {
+        self.update(|state, reading| state.tracker.observe_registration(time, reading.now));
+    }
+
     /// Stops waiting for the cluster's time, because no node can provide it.
     pub(crate) fn stop_waiting(&self) {
         self.update(|state, _| state.tracker.stop_waiting());

@@ -35,7 +35,7 @@ use net::task::Tasks;
 use net::{Blocking, Clock, ConnectOptions, LogLimiter, Network};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-use zk_mode::{ControllerKind, Mirror, StaleZnodes, Switch};
+use zk_mode::{ControllerKind, LiveBroker, Mirror, StaleZnodes, Switch};
 use zookeeper::{ZkError, ZkEvent};
 
 use self::interim::ActiveTerm;
@@ -376,12 +376,9 @@ impl ZooKeeperBroker {
         // As in the metadata log, an image with a broker's registration is beyond its epoch.
         let own_epoch = Offset::new(self.own_epoch().map_or(0, BrokerEpoch::get));
         self.position = self.position.max(own_epoch).next();
-        let changes = self.options.loader.apply_from_zookeeper(
-            &records,
-            view,
-            self.position,
-            self.options.clock.wall(),
-        );
+        // It also has a time that this node's clock has not set.
+        let time = self.own_registration().map_or_else(|| self.options.clock.wall(), |it| it.time);
+        let changes = self.options.loader.apply_from_zookeeper(&records, view, self.position, time);
         let changes = changes.map_err(|error| {
             Interruption::Fatal(format!(
                 "the metadata in ZooKeeper is inconsistent: {error}; repair it with zkCli.sh"
@@ -394,9 +391,13 @@ impl ZooKeeperBroker {
 
     /// Returns the epoch of this session's registration.
     fn own_epoch(&self) -> Option<BrokerEpoch> {
+        self.own_registration().map(|broker| broker.epoch)
+    }
+
+    fn own_registration(&self) -> Option<&LiveBroker> {
         let own =
             self.mirror.brokers().get(&self.node).filter(|it| it.session == self.session.client.session_id());
-        own.filter(|_| self.connection != Connection::Expired).map(|broker| broker.epoch)
+        own.filter(|_| self.connection != Connection::Expired)
     }
 
     /// Whether a switch has stopped all changes.

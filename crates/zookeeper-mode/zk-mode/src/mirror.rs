@@ -12,7 +12,7 @@ mod topics;
 use std::collections::{BTreeMap, BTreeSet};
 
 use imbl::OrdSet;
-use model::{BrokerEpoch, IncarnationId, NodeId, PartitionIndex, TopicId, TopicName};
+use model::{BrokerEpoch, IncarnationId, NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
 use record_schemas::metadata::{
     BrokerEndpoint, BrokerFeature, ClientQuotaRecord, ConfigRecord, FeatureLevelRecord, MetadataRecord,
     MetadataVersion, RegisterBrokerRecord, RemoveAccessControlEntryRecord, RemoveDelegationTokenRecord,
@@ -63,6 +63,8 @@ pub struct Mirror {
 pub struct LiveBroker {
     /// The czxid of the registration.
     pub epoch: BrokerEpoch,
+    /// The time of its last write, by ZooKeeper's clock.
+    pub time: Timestamp,
     /// The ZooKeeper session that owns the registration.
     pub session: i64,
     /// The registration.

@@ -127,5 +127,10 @@ fn broker(id: i32, listeners: &[&str]) -> LiveBroker {
     let listeners: Vec<Endpoint> = listeners.iter().map(|name| endpoint(name)).collect();
     let registration = Registration::new(&listeners, None, process, Timestamp::new(0));
     let registration = Registration::parse(&registration.to_bytes()).expect("a round trip");
-    LiveBroker { epoch: BrokerEpoch::new(100 + i64::from(id)), session: 1, registration }
+    LiveBroker {
+        epoch: BrokerEpoch::new(100 + i64::from(id)),
+        time: Timestamp::new(0),
+        session: 1,
+        registration,
+    }
 }

@@ -1,5 +1,6 @@
 //! Live migrations: Kafka's nodes are replaced one at a time while clients run.
 
+mod clocks;
 mod kraft;
 mod machines;
 pub mod workload;

@@ -10,6 +10,7 @@
 //! ```
 //!
 //! Invariant: without a majority, a jump of the wall clock moves the reference only after it has lasted for a day.
+//! Invariant: a new broker that stands alone continues from the controller's clock if that is earlier, as from a saved time.
 //! Invariant: a move of the reference beyond a time by which the node may have stamped data is recorded as a step.
 //! Invariant: so is a gap after the saved time that exceeds the growth of the cluster's uptime by more than an hour.
 //! Invariant: so is the return of the wall clock after a backward jump that no other clocks have contradicted.
@@ -75,6 +76,8 @@ pub(super) struct TimeTracker {
     /// The offset of the saved time, plus the part of the downtime that is accounted for: other nodes ran in it, or the
     /// reference includes it. `None` once the node has had the cluster's time.
     accounted_offset: Option<i64>,
+    /// The offset of the controller's clock at the registration of a new broker, until the node has chosen its reference.
+    registered_offset: Option<i64>,
     /// The offset of the wall clock while it is behind a reference that no other clocks confirm.
     lagging_offset: Option<i64>,
     /// The last offset of the cluster's time before a dispute, or else its first one. The reference falls from there if this
@@ -117,6 +120,7 @@ impl TimeTracker {
             stamp_offset: None,
             uptime_offset: offset_of(uptime, reading.now),
             accounted_offset: saved.is_some().then_some(offset),
+            registered_offset: None,
             lagging_offset: None,
             dispute_start: None,
             jump: Jump::default(),
@@ -283,6 +287,14 @@ impl TimeTracker {
         }
     }
 
+    /// Notes the `time` at which a controller has registered this broker, whose own files show no earlier one.
+    pub(super) fn observe_registration(&mut self, time: Timestamp, now: Millis) {
+        self.registered_offset = self.lacks_cluster_time().then(|| offset_of(time, now));
+        if self.reference.trust == Trust::Standalone {
+            self.use_own_clock(self.reference.later);
+        }
+    }
+
     pub(super) fn stop_waiting(&mut self) {
         if self.lacks_cluster_time() {
             self.use_own_clock(self.reference.offset);
@@ -345,7 +357,12 @@ impl TimeTracker {
     /// Expires data like a single node, and stamps it no earlier than by `later`.
     fn use_own_clock(&mut self, later: i64) {
         self.reference = Reference { trust: Trust::Standalone, offset: self.reference.offset, later };
-        let own = later.max(self.last_tick.offset());
+        if let Some(registered) = self.registered_offset.take()
+            && self.reference.offset - registered > TOLERANCE_MS
+        {
+            (self.reference, self.lacks_downtime) = (Reference::new(Trust::Standalone, registered), true);
+        }
+        let own = self.reference.later.max(self.last_tick.offset());
         self.stamp_offset = self.stamp_offset.map(|it| it.min(own));
         self.allow_stamps();
     }
@@ -355,7 +372,7 @@ impl TimeTracker {
         let gap_ms = self.accounted_offset.map_or(0, |it| reference.offset - it);
         let size_ms = if gap_ms > DOWNTIME_MAX_MS { gap_ms.max(correction_ms) } else { correction_ms };
         self.steps.record(Jump { size_ms, age: Duration::ZERO }, now);
-        (self.downtimes, self.lagging_offset) = (ClockSteps::default(), None);
+        (self.downtimes, self.lagging_offset, self.registered_offset) = (ClockSteps::default(), None, None);
         self.adopt(reference);
         (self.compared_at, self.may_stamp, self.resumes_cluster_time) = (now, true, false);
     }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
-use model::{BrokerEpoch, NodeId};
+use model::{BrokerEpoch, NodeId, Timestamp};
 use zk_mode::{
     Change, ControllerKind, ControllerZnode, Entity, LiveBroker, Registration, StaleZnodes, Switch, paths,
 };
@@ -209,6 +209,7 @@ impl ZooKeeperBroker {
                 id,
                 LiveBroker {
                     epoch: BrokerEpoch::new(stat.czxid),
+                    time: Timestamp::new(stat.mtime),
                     session: stat.ephemeral_owner,
                     registration,
                 },

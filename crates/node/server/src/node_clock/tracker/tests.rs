@@ -8,6 +8,7 @@
 //!   restart N    restarts the node after this downtime
 //!   missed N     other nodes have run for this part of the downtime
 //!   rebuild      restarts it without its file
+//!   registered N a controller with this error registers it as a new broker
 //!   median A B   the active controller returns these errors, or no time if there are none
 //!   median A     it returns the error of a minority
 //!   alone        there are no other clocks
@@ -65,6 +66,7 @@ fn check(script: &str) {
             }
             ("missed", &[time]) => tracker.observe_uptime(tracker.uptime_ms(now) + time, now),
             ("rebuild", []) => tracker = TimeTracker::new(machine.read(), None),
+            ("registered", &[error]) => tracker.observe_registration(time_at(offset + error, now), now),
             ("median", errors) => {
                 let offsets: Vec<i64> = errors.iter().map(|error| offset + error).collect();
                 tracker.observe(Median::decode(&offsets), now);
@@ -114,6 +116,30 @@ fn a_wrong_cluster_time_alone_erases_nothing() {
 #[test]
 fn a_node_that_starts_expires_nothing_before_it_has_compared_its_clock() {
     check("clock 9000; rebuild; run 5; waits; median; waits; median 0 9000; waits; median 0 0; is 0 0 0");
+}
+
+#[test]
+fn a_new_broker_without_a_majority_takes_its_lead_over_the_controller_for_a_jump() {
+    for start in [
+        "alone; registered 0",
+        "registered 0; waits; alone",
+        "registered 0; run 10",
+        "registered 0; median 9000; run 1; median 9000",
+    ] {
+        let new = format!("clock 9000; rebuild; {start}; is 0 9000 9000");
+        check(&format!("{new}; run 5; restart 0; alone; is 0 9000 9000"));
+        check(&format!("{new}; run 1500; is 9000 9000 9000; skips 2000 9000"));
+        check(&format!("{new}; clock 0; run 1; is 0 0 0; median 0 0; skips 2000 0"));
+    }
+    check("clock 30; rebuild; alone; registered 0; run 1; delays 2000 30");
+}
+
+#[test]
+fn a_controllers_wrong_clock_removes_nothing_on_a_new_broker_and_yields_to_the_clusters_time() {
+    check("alone; registered 9000; is 0 0 0");
+    check("alone; registered -9000; is -9000 0 0; median 0 0; is 0 0 0; skips 2000 0");
+    check("registered -9000; median 0 0; skips 2000 0; run 1500; is 0 0 0");
+    check("median 0 0; registered -9000; run 1500; is 0 0 0");
 }
 
 #[test]

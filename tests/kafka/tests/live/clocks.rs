@@ -1,0 +1,97 @@
+//! A broker is rebuilt with a clock that is ahead, under controllers that exchange no clocks.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::{Result, ensure};
+use cluster::run;
+use kastle_kafka_tests::{Kafka, KafkaCluster, KafkaSpec, PLAINTEXT, Quorum, Role};
+use needs::wait::{Wait, eventually, require};
+use serde_json::Value;
+
+use super::ClusterPermit;
+use super::machines::CLUSTER_ID;
+
+const WAIT: Wait = Wait::secs(120);
+const SETTINGS: &str = "log.dirs={dir}/data-{id}
+log.retention.check.interval.ms=1000
+log.cleaner.dedupe.buffer.size=2097152
+";
+/// Topic configs need no agreement of the brokers, so only the doubt about its clock keeps a leader from erasing.
+const TOPIC: &str = "--replica-assignment 1:2 -c cleanup.policy=delete -c retention.ms=86400000";
+const CLOCK_ERROR: &str = "+2d";
+const RECORDS: usize = 10;
+
+#[test]
+#[ignore = "needs Java, Kafka's jars and libfaketime (see tests/README.md); run with --include-ignored"]
+fn a_rebuilt_leader_erases_nothing_by_its_clock_under_a_kraft_controller() -> Result<()> {
+    let _permit = ClusterPermit::acquire();
+    let roles = [Role::Broker, Role::Combined];
+    let spec = KafkaSpec::new(Quorum::Static, &roles, &format!("{PLAINTEXT}{SETTINGS}"));
+    let mut cluster = KafkaCluster::prepare(Kafka::find()?, spec)?;
+    cluster.format(CLUSTER_ID)?;
+    write_and_lose_broker(&mut cluster)?;
+    run_with_file(&cluster, &format!("storage format --cluster-id={CLUSTER_ID}"))?;
+    check_rebuilt_leader(&mut cluster, "properties")
+}
+
+#[test]
+#[ignore = "needs Java, Kafka's jars and libfaketime (see tests/README.md); run with --include-ignored"]
+fn a_rebuilt_leader_erases_nothing_by_its_clock_in_zookeeper_mode() -> Result<()> {
+    let _permit = ClusterPermit::acquire();
+    let mut cluster = KafkaCluster::prepare(Kafka::find_3()?, KafkaSpec::zookeeper(2, SETTINGS))?;
+    write_and_lose_broker(&mut cluster)?;
+    for step in ["format", "join --yes", "confirm-deletions --yes"] {
+        run_with_file(&cluster, &format!("migrate {step}"))?;
+    }
+    check_rebuilt_leader(&mut cluster, "kastle.properties")
+}
+
+/// Starts Kafka, writes the topic `t`, and then removes broker 1 with its files.
+fn write_and_lose_broker(cluster: &mut KafkaCluster) -> Result<()> {
+    cluster.start_all_kafka()?;
+    cluster.client(&format!("topics create t {TOPIC}"))?;
+    cluster.client(&format!("perf produce t --records {RECORDS} --record-size 100B --yes"))?;
+    cluster.stop(1)?;
+    Ok(fs::remove_dir_all(cluster.dir.join("data-1"))?)
+}
+
+/// Lets broker 1 lead with the wrong clock, and restores the records that it removes.
+fn check_rebuilt_leader(cluster: &mut KafkaCluster, extension: &str) -> Result<()> {
+    let node = (cluster.machine(1).node(extension))
+        .with_env("LD_PRELOAD", libfaketime()?)
+        .with_env("FAKETIME", CLOCK_ERROR.into())
+        .with_env("FAKETIME_DONT_FAKE_MONOTONIC", "1".into())
+        .with_env("FAKETIME_FORCE_MONOTONIC_FIX", "0".into());
+    cluster.machine_mut(1).kastle.insert(node).start()?;
+    eventually(WAIT, || {
+        cluster.client("leaders elect --yes")?;
+        let offsets: Value = serde_json::from_str(&cluster.client("topics offsets t --json")?)?;
+        let has_dropped_all = offsets.to_string().contains(&format!(r#""start":{RECORDS}"#));
+        require(has_dropped_all, format!("the leader's retention removes all records: {offsets}"))
+    })?;
+    let listing = cluster.client("trash list t --json")?;
+    ensure!(listing.contains("clock-in-doubt"), "{listing}");
+    cluster.stop(1)?;
+    cluster.start_kastle_with([1], extension)?;
+    eventually(WAIT, || cluster.client("trash restore t --dry-run"))?;
+    cluster.client("trash restore t --yes")?;
+    let restored = cluster.client("consume t-restored --from-beginning --exit-at-end --format %o\\n")?;
+    ensure!(restored.lines().count() == RECORDS, "{restored}");
+    Ok(())
+}
+
+/// Runs a `kastle` command with Kafka's file of broker 1.
+fn run_with_file(cluster: &KafkaCluster, command: &str) -> Result<String> {
+    let file = cluster.file(1).display().to_string();
+    run(&Vec::from_iter(command.split(' ').chain(["--config", &file])))
+}
+
+fn libfaketime() -> Result<PathBuf> {
+    let architecture = std::env::consts::ARCH;
+    let path = PathBuf::from(format!("/usr/lib/{architecture}-linux-gnu/faketime/libfaketimeMT.so.1"));
+    match path.exists() {
+        true => Ok(path),
+        false => needs::missing("libfaketime is not installed", "apt-get install libfaketime"),
+    }
+}
