@@ -49,7 +49,7 @@ use std::time::Duration;
 
 use auth::RequestContext;
 use cluster_link::MetadataUpdate;
-use model::{Offset, ProducerId, TopicId, TopicName, TopicPartition};
+use model::{ProducerId, TopicId, TopicName, TopicPartition};
 use net::{Faults, HandlerResult, NetworkThreads, Reply};
 use wire::inventory::{Inventory, ReportedLogEnd};
 use wire::messages::{
@@ -117,8 +117,6 @@ pub struct DataPlane {
     damaged_logs: Vec<TopicPartition>,
     /// The logs found at startup.
     inventory: Inventory,
-    /// Whether none of them has ever had a record.
-    is_new: bool,
 }
 
 /// Minimum number of threads that close logs. They mostly wait for syncs, which the disk can batch.
@@ -161,9 +159,7 @@ impl DataPlane {
             threads: if options.blocking.has_threads() { threads.max(2) } else { 1 },
         };
         let opened = options.blocking.run(move || storage::open::open_all(&plan)).await?;
-        let ends = log_ends(&opened);
-        let is_new = ends.iter().all(|(_, end)| end.offset == Offset::ZERO);
-        let inventory = opened.inventory(dirs.absent.is_empty()).with_ends(&ends);
+        let inventory = opened.inventory(dirs.absent.is_empty()).with_ends(&log_ends(&opened));
         let LoadedLogs { logs, failed, vanished, .. } = opened;
         let damaged = logs.iter().filter(|(_, found)| found.has_lost_records);
         let damaged_logs: Vec<_> = damaged.map(|(partition, _)| partition.clone()).collect();
@@ -192,7 +188,6 @@ impl DataPlane {
             applier,
             damaged_logs,
             inventory,
-            is_new,
         });
         plane.tasks.spawn("the health monitor", health_monitor::run(plane.clone()));
         plane.tasks.spawn("the damage monitor", integrity::monitor::run(plane.clone()));
@@ -232,11 +227,6 @@ impl DataPlane {
     /// only after that, so a crash in between cannot hide their loss from the controller.
     pub fn inventory(&self) -> &Inventory {
         &self.inventory
-    }
-
-    /// Whether the broker started without records, as a new or rebuilt one does.
-    pub fn is_new(&self) -> bool {
-        self.is_new
     }
 
     /// Takes `dir` offline because it disappeared or was replaced. Returns false if it is not a log

@@ -421,7 +421,8 @@ impl RemoteLog {
         &self.removals
     }
 
-    fn lower_start(&mut self, start: Offset) {
+    /// Withdraws the removals from `start` on, because those offsets get other records or are restored.
+    pub fn lower_start(&mut self, start: Offset) {
         self.start = self.start.min(start);
         for (end, _) in &mut self.removals {
             *end = start.min(*end);

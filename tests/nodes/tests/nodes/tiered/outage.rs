@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use wire::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use wire::messages::{BrokerId, OffsetForLeaderEpochRequest, ResponseKind, topic};
 
-use super::faulty::{Fault, fail_over, start};
+use super::faulty::{Fault, RETRIES, fail_over, start};
 use super::{CONFIGS, EARLIEST_LOCAL, LATEST, read, share_consume, wait_for_local_start, write};
 use crate::restored_offsets::delete;
 use crate::share_groups::join;
@@ -144,6 +144,33 @@ fn an_epoch_does_not_end_before_records_that_retention_deleted_before_their_uplo
             panic!("unexpected response type")
         };
         assert!(response.topics[0].partitions[0].end_offset >= 40, "{response:?}");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_deletion_that_waits_for_the_manifest_spares_later_records_at_its_offsets() {
+    run(async {
+        let unclean = ("unclean.leader.election.enable", "true");
+        let (mut cluster, store, client, id) = start(&[CONFIGS[0], CONFIGS[1], unclean]).await;
+        let second = cluster.client(2).await;
+        write(&second, 0..10).await;
+        sleep(Duration::from_secs(1)).await;
+        store.set(Fault::Hangs);
+        cluster.stop(3).await;
+        write(&second, 10..30).await;
+        assert_eq!(delete_records(&second, "t", 25, 1_000).await, "REQUEST_TIMED_OUT");
+        cluster.network.isolate("n2");
+        cluster.boot(3).await;
+        sleep(Duration::from_secs(30)).await;
+        wait_for_isr(&client, "t", "3 [3]").await;
+        write(&cluster.client(3).await, 10..40).await;
+        cluster.network.heal("n2");
+        wait_for_isr(&client, "t", "3 [2, 3]").await;
+        cluster.stop(3).await;
+        store.set(Fault::None);
+        sleep(RETRIES).await;
+        read(&cluster.client(2).await, id, 10, 40).await;
         cluster.stop_all().await;
     });
 }

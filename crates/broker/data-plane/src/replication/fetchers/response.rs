@@ -330,6 +330,9 @@ fn truncate(
         return Ok(false);
     }
     tracing::info!(dir = %log.dir().display(), from = %log.end_offset(), to = %truncate_to, leader_epoch_end = ?theirs, local_epoch_end = ?ours, "truncating the log to match the leader");
+    if truncate_to < log.end_offset() {
+        state.remote.lower_start(truncate_to);
+    }
     if truncate_to < log.start_offset() || may_lack_values {
         // After an unclean election, the leader has other records where this log has deleted its own. The next fetch
         // finds the leader's log start offset.
