@@ -155,10 +155,10 @@ impl NodeClock {
         self.update(|state, reading| state.compare(peers, reading));
     }
 
-    /// Notes the `time` at which a controller has registered this broker, which has no records. Without other clocks,
-    /// nothing else would show that its clock has been ahead since its first start.
+    /// Notes the `time` at which a controller has registered this broker. Without the cluster's time, nothing else
+    /// would show that its clock has been wrong since its first start.
     pub(crate) fn observe_registration(&self, time: Timestamp) {
-        self.update(|state, reading| state.tracker.observe_registration(time, reading.now));
+        self.update(|state, reading| state.tracker.observe_registration(time, reading));
     }
 
     /// Stops waiting for the cluster's time, because no node can provide it.

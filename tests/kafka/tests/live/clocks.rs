@@ -1,7 +1,8 @@
-//! A broker is rebuilt with a clock that is ahead, under controllers that exchange no clocks.
+//! A broker is rebuilt with a wrong clock, under controllers that exchange no clocks.
 
 use std::fs;
 use std::path::PathBuf;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 use cluster::run;
@@ -19,20 +20,27 @@ log.cleaner.dedupe.buffer.size=2097152
 ";
 /// Topic configs need no agreement of the brokers, so only the doubt about its clock keeps a leader from erasing.
 const TOPIC: &str = "--replica-assignment 1:2 -c cleanup.policy=delete -c retention.ms=86400000";
-const CLOCK_ERROR: &str = "+2d";
 const RECORDS: usize = 10;
 
 #[test]
 #[ignore = "needs Java, Kafka's jars and libfaketime (see tests/README.md); run with --include-ignored"]
 fn a_rebuilt_leader_erases_nothing_by_its_clock_under_a_kraft_controller() -> Result<()> {
     let _permit = ClusterPermit::acquire();
-    let roles = [Role::Broker, Role::Combined];
-    let spec = KafkaSpec::new(Quorum::Static, &roles, &format!("{PLAINTEXT}{SETTINGS}"));
-    let mut cluster = KafkaCluster::prepare(Kafka::find()?, spec)?;
-    cluster.format(CLUSTER_ID)?;
-    write_and_lose_broker(&mut cluster)?;
-    run_with_file(&cluster, &format!("storage format --cluster-id={CLUSTER_ID}"))?;
-    check_rebuilt_leader(&mut cluster, "properties")
+    check_rebuilt_leader(&mut kraft_with_rebuilt_broker()?, "properties")
+}
+
+#[test]
+#[ignore = "needs Java, Kafka's jars and libfaketime (see tests/README.md); run with --include-ignored"]
+fn a_rebuilt_leader_whose_clock_is_behind_stamps_records_by_the_controllers() -> Result<()> {
+    let _permit = ClusterPermit::acquire();
+    let mut cluster = kraft_with_rebuilt_broker()?;
+    cluster.client("configs set --topic t message.timestamp.type=LogAppendTime --yes")?;
+    lead_with_clock(&mut cluster, "properties", "-12h")?;
+    cluster.client("perf produce t --records 1 --record-size 100B --yes")?;
+    let stamp = cluster.client(&format!("consume t --offset {RECORDS} --max 1 --format %T"))?;
+    let error = UNIX_EPOCH.elapsed()?.abs_diff(Duration::from_millis(stamp.trim().parse()?));
+    ensure!(error < Duration::from_hours(1), "the timestamp is off by {error:?}");
+    Ok(())
 }
 
 #[test]
@@ -47,6 +55,16 @@ fn a_rebuilt_leader_erases_nothing_by_its_clock_in_zookeeper_mode() -> Result<()
     check_rebuilt_leader(&mut cluster, "kastle.properties")
 }
 
+fn kraft_with_rebuilt_broker() -> Result<KafkaCluster> {
+    let roles = [Role::Broker, Role::Combined];
+    let spec = KafkaSpec::new(Quorum::Static, &roles, &format!("{PLAINTEXT}{SETTINGS}"));
+    let mut cluster = KafkaCluster::prepare(Kafka::find()?, spec)?;
+    cluster.format(CLUSTER_ID)?;
+    write_and_lose_broker(&mut cluster)?;
+    run_with_file(&cluster, &format!("storage format --cluster-id={CLUSTER_ID}"))?;
+    Ok(cluster)
+}
+
 /// Starts Kafka, writes the topic `t`, and then removes broker 1 with its files.
 fn write_and_lose_broker(cluster: &mut KafkaCluster) -> Result<()> {
     cluster.start_all_kafka()?;
@@ -56,16 +74,25 @@ fn write_and_lose_broker(cluster: &mut KafkaCluster) -> Result<()> {
     Ok(fs::remove_dir_all(cluster.dir.join("data-1"))?)
 }
 
-/// Lets broker 1 lead with the wrong clock, and restores the records that it removes.
-fn check_rebuilt_leader(cluster: &mut KafkaCluster, extension: &str) -> Result<()> {
+/// Starts Kastle on broker 1 with this error of its clock, and elects it.
+fn lead_with_clock(cluster: &mut KafkaCluster, extension: &str, error: &str) -> Result<()> {
     let node = (cluster.machine(1).node(extension))
         .with_env("LD_PRELOAD", libfaketime()?)
-        .with_env("FAKETIME", CLOCK_ERROR.into())
+        .with_env("FAKETIME", error.into())
         .with_env("FAKETIME_DONT_FAKE_MONOTONIC", "1".into())
         .with_env("FAKETIME_FORCE_MONOTONIC_FIX", "0".into());
     cluster.machine_mut(1).kastle.insert(node).start()?;
     eventually(WAIT, || {
         cluster.client("leaders elect --yes")?;
+        let topic: Value = serde_json::from_str(&cluster.client("topics describe t --json")?)?;
+        require(topic.to_string().contains(r#""leader":1"#), format!("broker 1 leads: {topic}"))
+    })
+}
+
+/// Lets broker 1 lead with a clock that is ahead, and restores the records that it removes.
+fn check_rebuilt_leader(cluster: &mut KafkaCluster, extension: &str) -> Result<()> {
+    lead_with_clock(cluster, extension, "+2d")?;
+    eventually(WAIT, || {
         let offsets: Value = serde_json::from_str(&cluster.client("topics offsets t --json")?)?;
         let has_dropped_all = offsets.to_string().contains(&format!(r#""start":{RECORDS}"#));
         require(has_dropped_all, format!("the leader's retention removes all records: {offsets}"))

@@ -1,7 +1,8 @@
 //! The file `.kastle_clock`, by which a node detects a jump across a restart.
 //!
-//! It has one line: the reference time, the cluster's uptime, whether the time may be behind, the wall clock's lag, the size and
-//! the age of a pending jump, of each step and of each unconfirmed downtime, and a CRC-32. Times are in milliseconds.
+//! It has one line: the reference time, the cluster's uptime, whether the time may be behind, whether it was compared,
+//! the wall clock's lag, the size and the age of a pending jump, of each step and of each unconfirmed downtime, and a CRC-32.
+//! Times are in milliseconds.
 //! The line fits one block and is overwritten in place, which needs no free space.
 //! It is never synced. Without a valid line, the modification times of the node's other files replace it.
 
@@ -32,6 +33,7 @@ pub(crate) fn load(disk: &dyn Disk, config: &NodeConfig, wall: Timestamp) -> Opt
             time: if is_close { written.min(wall) } else { written },
             uptime_ms: 0,
             may_be_behind: is_close,
+            is_compared: false,
             lag_ms: 0,
             jump: Jump::default(),
             steps: Vec::new(),
@@ -76,10 +78,11 @@ pub(crate) fn write(disk: &dyn Disk, dir: &Path, saved: &SavedTime) -> io::Resul
 
 fn encode(saved: &SavedTime) -> String {
     let fields = format!(
-        "{:020} {:020} {} {:020} {} {} {}",
+        "{:020} {:020} {} {} {:020} {} {} {}",
         saved.time.get(),
         saved.uptime_ms,
         u8::from(saved.may_be_behind),
+        u8::from(saved.is_compared),
         saved.lag_ms,
         encode_jumps(&[saved.jump]),
         encode_jumps(&saved.steps),
@@ -102,10 +105,11 @@ fn decode(bytes: &[u8]) -> Option<SavedTime> {
     let time = Timestamp::new(fields.next()?.parse().ok()?);
     let uptime_ms = fields.next()?.parse().ok()?;
     let may_be_behind = fields.next()? == "1";
+    let is_compared = fields.next()? == "1";
     let lag_ms = fields.next()?.parse().ok()?;
     let jump = decode_jumps(fields.next()?).pop()?;
     let (steps, downtimes) = (decode_jumps(fields.next()?), decode_jumps(fields.next()?));
-    let saved = SavedTime { time, uptime_ms, may_be_behind, lag_ms, jump, steps, downtimes };
+    let saved = SavedTime { time, uptime_ms, may_be_behind, is_compared, lag_ms, jump, steps, downtimes };
     text.starts_with(&encode(&saved)).then_some(saved)
 }
 
@@ -129,6 +133,7 @@ mod tests {
             time: Timestamp::new(1_700_000_000_000),
             uptime_ms: 6_000,
             may_be_behind: true,
+            is_compared: true,
             lag_ms: 9_000,
             jump,
             steps: vec![Jump { size_ms: 8_000, ..jump }; STEPS_MAX],

@@ -10,7 +10,8 @@
 //! ```
 //!
 //! Invariant: without a majority, a jump of the wall clock moves the reference only after it has lasted for a day.
-//! Invariant: a new broker that stands alone continues from the controller's clock if that is earlier, as from a saved time.
+//! Invariant: a broker without a majority continues from the time of its registration, as from a saved time, unless its
+//! clock continues one that was compared.
 //! Invariant: a move of the reference beyond a time by which the node may have stamped data is recorded as a step.
 //! Invariant: so is a gap after the saved time that exceeds the growth of the cluster's uptime by more than an hour.
 //! Invariant: so is the return of the wall clock after a backward jump that no other clocks have contradicted.
@@ -49,6 +50,8 @@ pub(crate) struct SavedTime {
     pub(super) uptime_ms: i64,
     /// Whether no other clock had confirmed the time. A later time after the restart may then be a correction.
     pub(super) may_be_behind: bool,
+    /// Whether the node had ever compared it with the cluster's time, or with that of its registration.
+    pub(super) is_compared: bool,
     /// The distance of the wall clock behind that time, if no other clocks show which is right.
     pub(super) lag_ms: i64,
     pub(super) jump: Jump,
@@ -76,7 +79,9 @@ pub(super) struct TimeTracker {
     /// The offset of the saved time, plus the part of the downtime that is accounted for: other nodes ran in it, or the
     /// reference includes it. `None` once the node has had the cluster's time.
     accounted_offset: Option<i64>,
-    /// The offset of the controller's clock at the registration of a new broker, until the node has chosen its reference.
+    /// See [`SavedTime::is_compared`].
+    is_compared: bool,
+    /// The offset of the controller's clock at this broker's registration, until the node has chosen its reference.
     registered_offset: Option<i64>,
     /// The offset of the wall clock while it is behind a reference that no other clocks confirm.
     lagging_offset: Option<i64>,
@@ -96,7 +101,7 @@ impl SavedTime {
     /// Whether it differs enough from the state in the file to be written.
     pub(crate) fn outdates(&self, written: &Self) -> bool {
         self.time.get().abs_diff(written.time.get()) >= SAVE_INTERVAL_MS
-            || self.may_be_behind != written.may_be_behind
+            || (self.may_be_behind, self.is_compared) != (written.may_be_behind, written.is_compared)
             || !agree(self.lag_ms, written.lag_ms)
             || self.sizes().ne(written.sizes())
     }
@@ -120,6 +125,7 @@ impl TimeTracker {
             stamp_offset: None,
             uptime_offset: offset_of(uptime, reading.now),
             accounted_offset: saved.is_some().then_some(offset),
+            is_compared: saved.as_ref().is_some_and(|it| it.is_compared),
             registered_offset: None,
             lagging_offset: None,
             dispute_start: None,
@@ -237,6 +243,7 @@ impl TimeTracker {
             time: time_at(self.reference.offset, now),
             uptime_ms: self.uptime_ms(now),
             may_be_behind: self.reference.trust != Trust::Cluster,
+            is_compared: self.is_compared,
             lag_ms: self.lagging_offset.map_or(0, |it| self.reference.offset - it),
             jump: self.jump,
             steps: self.steps.at(now).collect(),
@@ -287,9 +294,11 @@ impl TimeTracker {
         }
     }
 
-    /// Notes the `time` at which a controller has registered this broker, whose own files show no earlier one.
-    pub(super) fn observe_registration(&mut self, time: Timestamp, now: Millis) {
-        self.registered_offset = self.lacks_cluster_time().then(|| offset_of(time, now));
+    /// Notes the `time` at which a controller has registered this broker.
+    pub(super) fn observe_registration(&mut self, time: Timestamp, reading: Reading) {
+        self.tick(reading);
+        let continues_compared_time = self.is_compared && !self.lacks_downtime;
+        self.registered_offset = (!continues_compared_time).then(|| offset_of(time, reading.now));
         if self.reference.trust == Trust::Standalone {
             self.use_own_clock(self.reference.later);
         }
@@ -311,9 +320,7 @@ impl TimeTracker {
         let difference = reading.offset() - self.reference.offset;
         self.track_lag(reading);
         // This also applies after the start, because a machine may set its clock late.
-        if self.lacks_downtime && (-TOLERANCE_MS..=DOWNTIME_MAX_MS).contains(&difference) {
-            self.downtimes.record(Jump { size_ms: difference, age: Duration::ZERO }, reading.now);
-            self.shift(difference);
+        if self.accept_downtime(reading) {
             return;
         }
         let validity = match self.reference.trust {
@@ -324,6 +331,17 @@ impl TimeTracker {
         if reading.now.since(self.compared_at) >= validity {
             self.use_own_clock(self.reference.offset);
         }
+    }
+
+    /// Adds the missing downtime to the reference, if the wall clock shows a short one. Returns whether it did.
+    fn accept_downtime(&mut self, reading: Reading) -> bool {
+        let difference = reading.offset() - self.reference.offset;
+        let is_accepted = self.lacks_downtime && (-TOLERANCE_MS..=DOWNTIME_MAX_MS).contains(&difference);
+        if is_accepted {
+            self.downtimes.record(Jump { size_ms: difference, age: Duration::ZERO }, reading.now);
+            self.shift(difference);
+        }
+        is_accepted
     }
 
     fn lacks_cluster_time(&self) -> bool {
@@ -357,14 +375,25 @@ impl TimeTracker {
     /// Expires data like a single node, and stamps it no earlier than by `later`.
     fn use_own_clock(&mut self, later: i64) {
         self.reference = Reference { trust: Trust::Standalone, offset: self.reference.offset, later };
-        if let Some(registered) = self.registered_offset.take()
-            && self.reference.offset - registered > TOLERANCE_MS
-        {
-            (self.reference, self.lacks_downtime) = (Reference::new(Trust::Standalone, registered), true);
+        if let Some(registered) = self.registered_offset.take() {
+            self.compare_registration(registered);
         }
         let own = self.reference.later.max(self.last_tick.offset());
         self.stamp_offset = self.stamp_offset.map(|it| it.min(own));
         self.allow_stamps();
+    }
+
+    /// Continues from the controller's clock if that contradicts the wall clock further than the reference does. It may be
+    /// the same clock, so it confirms nothing.
+    fn compare_registration(&mut self, registered: i64) {
+        let (wall, own) = (self.last_tick.offset(), self.reference.offset);
+        let is_earlier = own - wall <= TOLERANCE_MS && wall.min(own) - registered > TOLERANCE_MS;
+        let is_later = registered - wall.max(own) > TOLERANCE_MS;
+        if is_earlier || is_later {
+            (self.reference, self.lacks_downtime) = (Reference::new(Trust::Standalone, registered), true);
+            self.accept_downtime(self.last_tick);
+        }
+        self.is_compared = true;
     }
 
     fn follow_cluster(&mut self, reference: Reference, now: Millis) {
@@ -372,7 +401,8 @@ impl TimeTracker {
         let gap_ms = self.accounted_offset.map_or(0, |it| reference.offset - it);
         let size_ms = if gap_ms > DOWNTIME_MAX_MS { gap_ms.max(correction_ms) } else { correction_ms };
         self.steps.record(Jump { size_ms, age: Duration::ZERO }, now);
-        (self.downtimes, self.lagging_offset, self.registered_offset) = (ClockSteps::default(), None, None);
+        (self.downtimes, self.lagging_offset) = (ClockSteps::default(), None);
+        (self.is_compared, self.registered_offset) = (true, None);
         self.adopt(reference);
         (self.compared_at, self.may_stamp, self.resumes_cluster_time) = (now, true, false);
     }

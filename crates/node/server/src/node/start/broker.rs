@@ -345,9 +345,7 @@ async fn apply_metadata(
     let (mut registration, published) = (registration.clone(), &context.published);
     let Some(epoch) = registration.registered().await else { return };
     updates.wait_for_offset(Offset::new(epoch.get())).await;
-    if data.is_new() {
-        context.node_clock.observe_registration(published.get().timestamp);
-    }
+    context.node_clock.observe_registration(published.get().timestamp);
     if let Some(Err(failure)) = unconfirmed.map(|topics| topics.confirm(&published.get().image)) {
         failed.send_replace(Some(failure));
         return;

@@ -8,7 +8,7 @@
 //!   restart N    restarts the node after this downtime
 //!   missed N     other nodes have run for this part of the downtime
 //!   rebuild      restarts it without its file
-//!   registered N a controller with this error registers it as a new broker
+//!   registered N a controller with this error registers it
 //!   median A B   the active controller returns these errors, or no time if there are none
 //!   median A     it returns the error of a minority
 //!   alone        there are no other clocks
@@ -66,7 +66,9 @@ fn check(script: &str) {
             }
             ("missed", &[time]) => tracker.observe_uptime(tracker.uptime_ms(now) + time, now),
             ("rebuild", []) => tracker = TimeTracker::new(machine.read(), None),
-            ("registered", &[error]) => tracker.observe_registration(time_at(offset + error, now), now),
+            ("registered", &[error]) => {
+                tracker.observe_registration(time_at(offset + error, now), machine.read())
+            }
             ("median", errors) => {
                 let offsets: Vec<i64> = errors.iter().map(|error| offset + error).collect();
                 tracker.observe(Median::decode(&offsets), now);
@@ -131,12 +133,40 @@ fn a_new_broker_without_a_majority_takes_its_lead_over_the_controller_for_a_jump
         check(&format!("{new}; run 1500; is 9000 9000 9000; skips 2000 9000"));
         check(&format!("{new}; clock 0; run 1; is 0 0 0; median 0 0; skips 2000 0"));
     }
-    check("clock 30; rebuild; alone; registered 0; run 1; delays 2000 30");
+    check("clock 30; rebuild; alone; registered 0; is 30 30 30; delays 2000 30");
+}
+
+#[test]
+fn a_broker_that_stops_before_it_has_saved_the_comparison_repeats_it() {
+    for first_run in ["alone; run 1", "registered 0; waits"] {
+        check(&format!("clock 9000; rebuild; {first_run}; restart 0; alone; registered 0; is 0 9000 9000"));
+    }
+}
+
+#[test]
+fn a_broker_without_a_majority_stamps_by_the_controller_if_its_clock_boots_behind() {
+    let new = "clock -9000; rebuild; alone; registered 0; is -9000 -9000 0";
+    check(&format!("{new}; run 5; restart 600; alone; registered 0; is -9000 -9000 0"));
+    check(&format!("{new}; clock 0; run 1; is 0 0 0"));
+    check("alone; registered 0; clock -9000; restart 600; alone; stamps -600; registered 0; stamps 0");
+}
+
+#[test]
+fn a_registration_confirms_no_clock() {
+    check("alone; clock 9000; restart 0; alone; registered 9000; is 0 9000 9000");
+    check("alone; clock -9000; restart 0; alone; registered -9000; is -9000 -9000 0");
+}
+
+#[test]
+fn a_controllers_wrong_clock_does_not_affect_a_broker_that_restarts() {
+    for error in [-9000, 9000] {
+        check(&format!("alone; registered 0; restart 5; alone; registered {error}; is 0 0 0"));
+    }
 }
 
 #[test]
 fn a_controllers_wrong_clock_removes_nothing_on_a_new_broker_and_yields_to_the_clusters_time() {
-    check("alone; registered 9000; is 0 0 0");
+    check("alone; registered 9000; is 0 0 9000; run 1500; is 0 0 0");
     check("alone; registered -9000; is -9000 0 0; median 0 0; is 0 0 0; skips 2000 0");
     check("registered -9000; median 0 0; skips 2000 0; run 1500; is 0 0 0");
     check("median 0 0; registered -9000; run 1500; is 0 0 0");
