@@ -67,7 +67,7 @@ fn check(script: &str) {
             ("missed", &[time]) => tracker.observe_uptime(tracker.uptime_ms(now) + time, now),
             ("rebuild", []) => tracker = TimeTracker::new(machine.read(), None),
             ("registered", &[error]) => {
-                tracker.observe_registration(time_at(offset + error, now), machine.read())
+                tracker.observe_registration(time_at(offset + error, now), machine.read());
             }
             ("median", errors) => {
                 let offsets: Vec<i64> = errors.iter().map(|error| offset + error).collect();
