@@ -33,6 +33,22 @@ fn group_is_assigned_once_per_interval() {
     );
 }
 
+#[test]
+fn an_assignment_by_a_clock_that_was_ahead_does_not_delay_the_next() {
+    let mut harness = GroupHarness::new(GroupSettings::default());
+    let correct_time = harness.clock;
+    for line in ["topics t:2", "pass 86400000", "hb a"] {
+        harness.run(line);
+    }
+    harness.clock = correct_time;
+    harness.reload(harness.log.records.len());
+    harness.run("hb b");
+    let Some((_, ResponseKind::ConsumerGroupHeartbeat(response))) = harness.responses.last() else {
+        panic!("no heartbeat response")
+    };
+    assert_eq!(response.member_epoch, 3);
+}
+
 /// As in Kafka 4.4, an empty group needs no assignment, and the next member does not wait for the interval.
 #[test]
 fn empty_group_reaches_its_target_epoch_immediately() {

@@ -145,10 +145,10 @@ fn is_assignment_due(
             && bumped_at.is_none_or(|at| is_past(at, interval / QUIET_PERIOD_DIVISOR)))
 }
 
-/// Returns the wall-clock time since `at`, which another coordinator may have recorded.
+/// Returns the wall-clock time since `at`, which another coordinator may have recorded. A time in the future counts by its
+/// distance too, so that a clock that was ahead does not stop the assignments until then.
 pub(crate) fn age(op: &Operation<'_>, at: Timestamp) -> Duration {
-    let age = op.now.time.get().saturating_sub(at.get());
-    Duration::from_millis(u64::try_from(age).unwrap_or(0))
+    Duration::from_millis(op.now.time.get().abs_diff(at.get()))
 }
 
 /// Returns a group's config value, clamped to the broker's bounds, or the broker's default.
