@@ -11,9 +11,11 @@ use private_rpc::operations::{DescribeNode, ListTrash};
 use tokio::time::{sleep, timeout};
 
 use crate::restored_offsets::delete;
+use crate::share_groups::join;
 use crate::support::groups::TestGroup;
-use crate::support::records::{batch, create_on, leader, offset_at, produce};
+use crate::support::records::{batch, configure, create_on, leader, offset_at, produce};
 use crate::support::{Cluster, formatted, run, trash};
+use crate::tiered::share_consume;
 
 const SETTINGS: &str = "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n\
     offsets.retention.minutes=1\noffsets.retention.check.interval.ms=500\nlog.retention.check.interval.ms=1000\n";
@@ -88,6 +90,24 @@ fn a_clock_that_is_behind_does_not_delay_expiry_on_the_other_node() {
         cluster.set_clock_error(3 - coordinator, -EIGHT_DAYS_MS);
         sleep(Duration::from_secs(65)).await;
         assert_eq!(group.offsets(&cluster, "t", &[0]).await, "-1");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_new_share_group_skips_no_records_by_a_clock_in_doubt() {
+    run(async {
+        let state_topic = "share.coordinator.state.topic.num.partitions=1\n\
+            share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n";
+        let mut cluster = Cluster::start_configured(1, 1, format!("{SETTINGS}{state_topic}").leak()).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[1], &[("retention.ms", "-1")]).await;
+        let (_, id) = leader(&client, "t").await;
+        assert_eq!(produce(&client, "t", -1, batch(&["a"], None)).await, Ok(0));
+        configure(&client, 32, "g", "share.auto.offset.reset", "by_duration:P1D").await;
+        cluster.set_clock_error(1, EIGHT_DAYS_MS);
+        join(&cluster, &TestGroup::new("g"), &[0]).await;
+        share_consume(&client, id, "g", 0, 1).await;
         cluster.stop_all().await;
     });
 }

@@ -169,7 +169,7 @@ async fn wait_for_local_start(client: &Client, from: i64) {
 
 /// Acquires the offsets from `from` up to `end` as the only member of a share group, without acknowledging
 /// them.
-async fn share_consume(client: &Client, id: WireUuid, group: &str, from: i64, end: i64) {
+pub async fn share_consume(client: &Client, id: WireUuid, group: &str, from: i64, end: i64) {
     let mut next = from;
     for epoch in 0..400 {
         let partition = share_fetch_request::FetchPartition::default();

@@ -5,6 +5,7 @@
 //! records in between.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use model::{ErrorCode, Offset, Timestamp};
 use share_partition::{PersistedBatch, SharePartition, SharePartitionLimits};
@@ -15,6 +16,9 @@ use crate::partitions::time_search;
 use crate::share::partition::{ServingState, SharePartitionRuntime, SharePhase, persist};
 use crate::share::persister::{ShareState, StateBatch};
 use crate::share::settings::ShareOffsetReset;
+
+/// The interval at which a broker that has just started checks whether it has compared its clock.
+const CLOCK_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Loads the state, and then wakes the waiting fetches.
 pub async fn load(share_partition: Arc<SharePartitionRuntime>) {
@@ -140,7 +144,7 @@ async fn initial_offset(share_partition: &Arc<SharePartitionRuntime>) -> Result<
         ShareOffsetReset::Latest => committed(share_partition).await,
         ShareOffsetReset::Age(age) => {
             let committed = committed(share_partition).await?;
-            let now = share_partition.plane.options.clock.agreed().stamp.get();
+            let now = confirmed_time(share_partition).await.get();
             let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
             let time = Timestamp::new(now.saturating_sub(age).max(0));
             let found = match find_remote(share_partition, time).await? {
@@ -149,6 +153,17 @@ async fn initial_offset(share_partition: &Arc<SharePartitionRuntime>) -> Result<
             };
             Ok(found.map_or(committed, |found| found.min(committed)))
         }
+    }
+}
+
+/// Returns the earlier time of a clock in doubt, because a group never returns to the records that it has skipped.
+async fn confirmed_time(share_partition: &SharePartitionRuntime) -> Timestamp {
+    loop {
+        let time = share_partition.plane.options.clock.agreed();
+        if time.is_known() {
+            return time.confirmed;
+        }
+        tokio::time::sleep(CLOCK_RETRY_INTERVAL).await;
     }
 }
 
