@@ -1,6 +1,6 @@
 //! The file `.kastle_clock`, by which a node detects a jump across a restart.
 //!
-//! It has one line: the reference time, the cluster's uptime, whether the time may be behind, whether it was compared,
+//! It has one line: the reference time, the cluster's uptime, whether the time may be behind, its origin,
 //! the wall clock's lag, the size and the age of a pending jump, of each step and of each unconfirmed downtime, and a CRC-32.
 //! Times are in milliseconds.
 //! The line fits one block and is overwritten in place, which needs no free space.
@@ -17,7 +17,7 @@ use log::dirs::{CLOCK_FILE, MARKER_FILES};
 use model::Timestamp;
 
 use super::steps::Jump;
-use super::tracker::{DOWNTIME_MAX_MS, SavedTime};
+use super::tracker::{DOWNTIME_MAX_MS, SavedTime, TimeOrigin};
 
 /// More than the longest line.
 const BYTES_MAX: u64 = 4 << 10;
@@ -33,7 +33,7 @@ pub(crate) fn load(disk: &dyn Disk, config: &NodeConfig, wall: Timestamp) -> Opt
             time: if is_close { written.min(wall) } else { written },
             uptime_ms: 0,
             may_be_behind: is_close,
-            is_compared: false,
+            origin: TimeOrigin::Files,
             lag_ms: 0,
             jump: Jump::default(),
             steps: Vec::new(),
@@ -82,7 +82,7 @@ fn encode(saved: &SavedTime) -> String {
         saved.time.get(),
         saved.uptime_ms,
         u8::from(saved.may_be_behind),
-        u8::from(saved.is_compared),
+        saved.origin as u8,
         saved.lag_ms,
         encode_jumps(&[saved.jump]),
         encode_jumps(&saved.steps),
@@ -105,11 +105,15 @@ fn decode(bytes: &[u8]) -> Option<SavedTime> {
     let time = Timestamp::new(fields.next()?.parse().ok()?);
     let uptime_ms = fields.next()?.parse().ok()?;
     let may_be_behind = fields.next()? == "1";
-    let is_compared = fields.next()? == "1";
+    let origin = match fields.next()? {
+        "0" => TimeOrigin::WallClock,
+        "1" => TimeOrigin::Files,
+        _ => TimeOrigin::Compared,
+    };
     let lag_ms = fields.next()?.parse().ok()?;
     let jump = decode_jumps(fields.next()?).pop()?;
     let (steps, downtimes) = (decode_jumps(fields.next()?), decode_jumps(fields.next()?));
-    let saved = SavedTime { time, uptime_ms, may_be_behind, is_compared, lag_ms, jump, steps, downtimes };
+    let saved = SavedTime { time, uptime_ms, may_be_behind, origin, lag_ms, jump, steps, downtimes };
     text.starts_with(&encode(&saved)).then_some(saved)
 }
 
@@ -133,7 +137,7 @@ mod tests {
             time: Timestamp::new(1_700_000_000_000),
             uptime_ms: 6_000,
             may_be_behind: true,
-            is_compared: true,
+            origin: TimeOrigin::Compared,
             lag_ms: 9_000,
             jump,
             steps: vec![Jump { size_ms: 8_000, ..jump }; STEPS_MAX],

@@ -41,6 +41,17 @@ const SAVE_INTERVAL_MS: u64 = 300_000;
 /// The correction per tick for the drift between the two clocks of a machine.
 const DRIFT_MAX_MS: i64 = 1;
 
+/// The best evidence that a node has ever had for its reference.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TimeOrigin {
+    /// The wall clock at the first start of a new node.
+    WallClock = 0,
+    /// The modification times of its files, as after an upgrade or a migration.
+    Files = 1,
+    /// A comparison with the cluster's time, or with that of its registration.
+    Compared = 2,
+}
+
 /// The state that outlasts a restart.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SavedTime {
@@ -50,8 +61,7 @@ pub(crate) struct SavedTime {
     pub(super) uptime_ms: i64,
     /// Whether no other clock had confirmed the time. A later time after the restart may then be a correction.
     pub(super) may_be_behind: bool,
-    /// Whether the node had ever compared it with the cluster's time, or with that of its registration.
-    pub(super) is_compared: bool,
+    pub(super) origin: TimeOrigin,
     /// The distance of the wall clock behind that time, if no other clocks show which is right.
     pub(super) lag_ms: i64,
     pub(super) jump: Jump,
@@ -79,8 +89,7 @@ pub(super) struct TimeTracker {
     /// The offset of the saved time, plus the part of the downtime that is accounted for: other nodes ran in it, or the
     /// reference includes it. `None` once the node has had the cluster's time.
     accounted_offset: Option<i64>,
-    /// See [`SavedTime::is_compared`].
-    is_compared: bool,
+    origin: TimeOrigin,
     /// The offset of the controller's clock at this broker's registration, until the node has chosen its reference.
     registered_offset: Option<i64>,
     /// The offset of the wall clock while it is behind a reference that no other clocks confirm.
@@ -101,7 +110,7 @@ impl SavedTime {
     /// Whether it differs enough from the state in the file to be written.
     pub(crate) fn outdates(&self, written: &Self) -> bool {
         self.time.get().abs_diff(written.time.get()) >= SAVE_INTERVAL_MS
-            || (self.may_be_behind, self.is_compared) != (written.may_be_behind, written.is_compared)
+            || (self.may_be_behind, self.origin) != (written.may_be_behind, written.origin)
             || !agree(self.lag_ms, written.lag_ms)
             || self.sizes().ne(written.sizes())
     }
@@ -125,7 +134,7 @@ impl TimeTracker {
             stamp_offset: None,
             uptime_offset: offset_of(uptime, reading.now),
             accounted_offset: saved.is_some().then_some(offset),
-            is_compared: saved.as_ref().is_some_and(|it| it.is_compared),
+            origin: saved.as_ref().map_or(TimeOrigin::WallClock, |it| it.origin),
             registered_offset: None,
             lagging_offset: None,
             dispute_start: None,
@@ -243,7 +252,7 @@ impl TimeTracker {
             time: time_at(self.reference.offset, now),
             uptime_ms: self.uptime_ms(now),
             may_be_behind: self.reference.trust != Trust::Cluster,
-            is_compared: self.is_compared,
+            origin: self.origin,
             lag_ms: self.lagging_offset.map_or(0, |it| self.reference.offset - it),
             jump: self.jump,
             steps: self.steps.at(now).collect(),
@@ -297,8 +306,7 @@ impl TimeTracker {
     /// Notes the `time` at which a controller has registered this broker.
     pub(super) fn observe_registration(&mut self, time: Timestamp, reading: Reading) {
         self.tick(reading);
-        let continues_compared_time = self.is_compared && !self.lacks_downtime;
-        self.registered_offset = (!continues_compared_time).then(|| offset_of(time, reading.now));
+        self.registered_offset = self.lacks_cluster_time().then(|| offset_of(time, reading.now));
         if self.reference.trust == Trust::Standalone {
             self.use_own_clock(self.reference.later);
         }
@@ -383,17 +391,24 @@ impl TimeTracker {
         self.allow_stamps();
     }
 
-    /// Continues from the controller's clock if that contradicts the wall clock further than the reference does. It may be
-    /// the same clock, so it confirms nothing.
+    /// Continues from the controller's clock if that contradicts the node's own evidence. It may be the node's wall clock,
+    /// so it confirms no jump.
     fn compare_registration(&mut self, registered: i64) {
         let (wall, own) = (self.last_tick.offset(), self.reference.offset);
-        let is_earlier = own - wall <= TOLERANCE_MS && wall.min(own) - registered > TOLERANCE_MS;
+        let is_earlier = wall.min(own) - registered > TOLERANCE_MS;
         let is_later = registered - wall.max(own) > TOLERANCE_MS;
-        if is_earlier || is_later {
+        let is_contradicted = match self.origin {
+            _ if self.lacks_downtime => is_earlier || is_later,
+            TimeOrigin::WallClock => !agree(own, registered),
+            // A later time sets timestamps, so one controller's clock would stop retention on all upgraded brokers.
+            TimeOrigin::Files => is_earlier,
+            TimeOrigin::Compared => false,
+        };
+        if is_contradicted {
             (self.reference, self.lacks_downtime) = (Reference::new(Trust::Standalone, registered), true);
             self.accept_downtime(self.last_tick);
         }
-        self.is_compared = true;
+        self.origin = TimeOrigin::Compared;
     }
 
     fn follow_cluster(&mut self, reference: Reference, now: Millis) {
@@ -402,7 +417,7 @@ impl TimeTracker {
         let size_ms = if gap_ms > DOWNTIME_MAX_MS { gap_ms.max(correction_ms) } else { correction_ms };
         self.steps.record(Jump { size_ms, age: Duration::ZERO }, now);
         (self.downtimes, self.lagging_offset) = (ClockSteps::default(), None);
-        (self.is_compared, self.registered_offset) = (true, None);
+        (self.origin, self.registered_offset) = (TimeOrigin::Compared, None);
         self.adopt(reference);
         (self.compared_at, self.may_stamp, self.resumes_cluster_time) = (now, true, false);
     }

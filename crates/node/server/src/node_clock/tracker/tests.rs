@@ -8,6 +8,7 @@
 //!   restart N    restarts the node after this downtime
 //!   missed N     other nodes have run for this part of the downtime
 //!   rebuild      restarts it without its file
+//!   upgrade      restarts it with only the times of its other files
 //!   registered N a controller with this error registers it
 //!   median A B   the active controller returns these errors, or no time if there are none
 //!   median A     it returns the error of a minority
@@ -66,6 +67,10 @@ fn check(script: &str) {
             }
             ("missed", &[time]) => tracker.observe_uptime(tracker.uptime_ms(now) + time, now),
             ("rebuild", []) => tracker = TimeTracker::new(machine.read(), None),
+            ("upgrade", []) => {
+                let saved = tracker.saved(now).map(|it| SavedTime { origin: TimeOrigin::Files, ..it });
+                tracker = TimeTracker::new(machine.read(), saved);
+            }
             ("registered", &[error]) => {
                 tracker.observe_registration(time_at(offset + error, now), machine.read());
             }
@@ -152,9 +157,22 @@ fn a_broker_without_a_majority_stamps_by_the_controller_if_its_clock_boots_behin
 }
 
 #[test]
-fn a_registration_confirms_no_clock() {
+fn a_registration_confirms_no_jump() {
     check("alone; clock 9000; restart 0; alone; registered 9000; is 0 9000 9000");
     check("alone; clock -9000; restart 0; alone; registered -9000; is -9000 -9000 0");
+}
+
+#[test]
+fn a_new_broker_forgets_the_clock_that_it_had_before_its_registration() {
+    check("clock 9000; rebuild; alone; clock 8000; registered 0; is 0 8000 8000");
+    check("clock 9000; rebuild; alone; clock 0; registered 0; is 0 0 0");
+    check("clock -9000; rebuild; alone; clock 0; registered 0; is 0 0 0");
+}
+
+#[test]
+fn the_times_of_files_yield_only_to_an_earlier_registration() {
+    check("clock 9000; rebuild; alone; upgrade; alone; registered 0; is 0 9000 9000");
+    check("alone; upgrade; alone; registered 9000; is 0 0 0");
 }
 
 #[test]
