@@ -3,44 +3,33 @@
 //! The exchange is not part of BrokerHeartbeat, because dedicated controllers send none, and a heartbeat's response
 //! waits for the metadata log.
 
+mod brokers;
+mod collector;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_link::{ControllerLocation, call_node};
+use cluster_link::ControllerLocation;
 use locks::watch;
 use model::NodeId;
-use net::{Clock, ConnectOptions, Connection, Dialer};
-use tokio::time::{Instant, sleep, timeout};
+use net::ConnectOptions;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
-use wire::api::ListenerKind;
-use wire::messages::{ApiKey, ApiVersionsRequest, ResponseKind};
 
+use self::brokers::BrokerExchange;
+pub(crate) use self::brokers::{CLOCKS_FEATURE, registered_brokers};
+use self::collector::RemoteController;
 use crate::context::NodeContext;
-use crate::node_clock::{DELAY_MAX, NodeClock, SavedTime, TOLERANCE_MS, file};
+use crate::node_clock::{NodeClock, SavedTime, TOLERANCE_MS, file};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The interval until the first exchange succeeds, for which the broker stays fenced.
 const STARTUP_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest time for which a registered broker stays fenced without another clock. All other nodes may be down.
 const FENCED_WAIT_MAX: Duration = Duration::from_secs(3);
-/// The interval for a controller of Kafka or of an earlier release, which may be replaced at the same address.
-const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(60);
 /// The longest time for which a hung disk delays the shutdown.
 const LAST_SAVE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The exchange with an active controller on another node.
-struct RemoteController {
-    dialer: Dialer,
-    /// The lead of its monotonic clock over this node's, if the last exchange succeeded.
-    lead_ms: Option<i64>,
-    retry_at: Instant,
-}
-
-enum ExchangeError {
-    Unsupported,
-    Failed,
-}
 
 /// The work that follows each exchange.
 struct ClockMonitor {
@@ -96,21 +85,22 @@ async fn limit_fenced_wait(context: &NodeContext) {
     std::future::pending::<()>().await;
 }
 
-/// Exchanges clocks with the controller that is active now. Never returns.
+/// Exchanges clocks with the controller that is active now, or with the brokers if it cannot. Never returns.
 async fn follow_controller(context: &NodeContext, options: &ConnectOptions, monitor: &mut ClockMonitor) {
     let location = context.controllers.location();
     let mut remote = match &location {
-        ControllerLocation::Remote { host, port, .. } => {
-            let dialer = Dialer::new(context.diagnosis.to_controllers.clone(), host, *port, options.clone());
-            Some(RemoteController { dialer, lead_ms: None, retry_at: Instant::now() })
-        }
+        ControllerLocation::Remote { host, port, .. } => Some(RemoteController::new(
+            context.diagnosis.to_controllers.clone(),
+            host,
+            *port,
+            options.clone(),
+        )),
         ControllerLocation::Local | ControllerLocation::Unknown => None,
     };
+    let mut brokers = BrokerExchange::new(context, options);
     loop {
         let is_on_zookeeper = context.metadata.get().is_none();
-        if is_on_zookeeper {
-            context.node_clock.stop_waiting();
-        } else if let Some(remote) = &mut remote {
+        if let Some(remote) = &mut remote {
             remote.exchange_if_due(&context.node_clock).await;
         } else if location == ControllerLocation::Local
             && let Some(peers) = registered_peers(context).await
@@ -120,10 +110,16 @@ async fn follow_controller(context: &NodeContext, options: &ConnectOptions, moni
                 context.node_clock.stop_waiting();
             }
         }
+        let is_among_brokers =
+            is_on_zookeeper || remote.as_ref().is_some_and(RemoteController::lacks_exchange);
+        if is_among_brokers {
+            brokers.exchange().await;
+        }
         monitor.tick(context);
         let is_starting =
             location != ControllerLocation::Unknown && !context.node_clock.may_stamp().is_cancelled();
-        sleep(if is_starting { STARTUP_INTERVAL } else { INTERVAL }).await;
+        let interval = if is_starting { STARTUP_INTERVAL } else { INTERVAL };
+        if is_among_brokers { brokers.wait(interval).await } else { sleep(interval).await }
     }
 }
 
@@ -143,55 +139,6 @@ pub(crate) async fn registered_peers(context: &NodeContext) -> Option<BTreeSet<N
     peers.extend(versioned.image.brokers().map(|it| it.id));
     peers.remove(&context.node);
     Some(peers)
-}
-
-impl RemoteController {
-    async fn exchange_if_due(&mut self, clock: &NodeClock) {
-        if Instant::now() < self.retry_at {
-            return;
-        }
-        match self.exchange(clock).await {
-            Ok(()) => {}
-            Err(ExchangeError::Failed) => self.lead_ms = None,
-            Err(ExchangeError::Unsupported) => {
-                clock.stop_waiting();
-                (self.lead_ms, self.retry_at) = (None, Instant::now() + UNSUPPORTED_INTERVAL);
-            }
-        }
-    }
-
-    async fn exchange(&mut self, clock: &NodeClock) -> Result<(), ExchangeError> {
-        let connection = self.dialer.connection().await.map_err(|_| ExchangeError::Failed)?;
-        if self.lead_ms.is_none() {
-            check_carrier(&connection).await?;
-        }
-        // The controller ignores a request that seems delayed, as the first one does. Its response corrects the lead.
-        for _ in 0..2 {
-            let (started, request) = (Instant::now(), clock.request(self.lead_ms.unwrap_or(0)));
-            let reply = call_node(&connection, ListenerKind::Controller, request, DELAY_MAX).await;
-            let response = match reply.map(|it| it.result) {
-                // The timeout does not fire if this process was paused while the response arrived.
-                Ok(Ok(response)) if started.elapsed() <= DELAY_MAX => response,
-                Ok(Err(error)) if error.is_unsupported() => return Err(ExchangeError::Unsupported),
-                _ => return Err(ExchangeError::Failed),
-            };
-            self.lead_ms = Some(response.received_at.saturating_sub_unsigned(clock.now().get()));
-            if clock.handle_response(&response) {
-                break;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Checks that the controller serves DescribeCluster. Before Kafka 3.7, it would close the connection.
-async fn check_carrier(connection: &Connection) -> Result<(), ExchangeError> {
-    let response = connection.send(0, ApiVersionsRequest::default(), DELAY_MAX).await;
-    let Ok(ResponseKind::ApiVersions(versions)) = response else { return Err(ExchangeError::Failed) };
-    match versions.api_keys.iter().find(|api| api.api_key == ApiKey::DescribeCluster as i16) {
-        Some(api) if api.max_version >= 1 => Ok(()),
-        _ => Err(ExchangeError::Unsupported),
-    }
 }
 
 impl ClockMonitor {
@@ -228,38 +175,5 @@ async fn write(context: &NodeContext, saved: SavedTime) {
     if let Err(error) = context.blocking.run(move || file::write(disk.as_ref(), &dir, &saved)).await {
         let dir = context.config.metadata_log_dir.display();
         tracing::warn!(%dir, %error, "cannot save the time; the next start may not detect a clock jump");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use model::{AgreedTime, Timestamp};
-    use net::pipe::{PipeNetwork, serve_api_versions};
-    use net::{Network, VirtualClock};
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_node_uses_its_own_clock_once_its_controller_proves_to_lack_the_exchange() {
-        let network = PipeNetwork::new();
-        let (controller, broker) = (network.host("controller"), network.host("broker"));
-        let dialer = Dialer::new(Arc::new(broker), "controller", 9093, ConnectOptions::default());
-        let mut remote = RemoteController { dialer, lead_ms: None, retry_at: Instant::now() };
-        let machine = VirtualClock::starting_at(Timestamp::new(1_700_000_000_000));
-        let clock = NodeClock::new(NodeId::new(1), Arc::new(machine), None);
-        remote.exchange_if_due(&clock).await;
-        assert_eq!(clock.agreed().presumed, Timestamp::new(0), "an unreachable controller proves nothing");
-        assert!(!clock.may_stamp().is_cancelled());
-
-        let mut listener = controller.bind("controller:9093").await.expect("the port is free");
-        let server = tokio::spawn(async move {
-            serve_api_versions(listener.accept().await.expect("a connection"), Arc::default()).await;
-        });
-        sleep(UNSUPPORTED_INTERVAL).await;
-        remote.exchange_if_due(&clock).await;
-        assert_eq!(clock.agreed(), AgreedTime::exact(clock.wall()));
-        assert!(remote.retry_at > Instant::now() + INTERVAL);
-        assert!(clock.may_stamp().is_cancelled());
-        server.abort();
     }
 }

@@ -1,8 +1,10 @@
 //! The clock that all parts of a node use: the injected clock, compared with the cluster's time.
 //!
 //! ```text
-//!   every node --ExchangeClocks--> samples, on the active controller --median--> tracker --> Clock::agreed
+//!   every node --ExchangeClocks--> samples, on the collector --median--> tracker --> Clock::agreed
 //! ```
+//!
+//! The collector is the active controller, or a broker if that controller lacks the exchange.
 //!
 //! A time is held as its offset from the monotonic clock, so it advances between exchanges, and a jump of the wall clock
 //! shows at the next reading. `reference`, `samples`, `steps` and `tracker` are pure. See docs/concepts/cluster-time.md.
@@ -100,7 +102,7 @@ impl NodeClock {
         self.update(|state, reading| ExchangeClocks {
             node_id: self.node.get(),
             time: reading.wall.get(),
-            kept_time: state.tracker.kept_offset().map_or(-1, |it| time_at(it, reading.now).get()),
+            kept_time: state.tracker.confirmed_offset().map_or(-1, |it| time_at(it, reading.now).get()),
             sent_at: time_at(receiver_lead_ms, reading.now).get(),
             uptime_ms: state.tracker.uptime_ms(reading.now),
             is_disputed: state.tracker.is_disputed(),
@@ -138,7 +140,7 @@ impl NodeClock {
         })
     }
 
-    /// Applies the active controller's response. Returns whether it had a time.
+    /// Applies the collector's response. Returns whether it had a time.
     pub(crate) fn handle_response(&self, response: &ClusterTime) -> bool {
         self.update(|state, Reading { now, .. }| {
             state.tracker.observe_uptime(response.uptime_ms, now);
@@ -164,6 +166,12 @@ impl NodeClock {
     /// Stops waiting for the cluster's time, because no node can provide it.
     pub(crate) fn stop_waiting(&self) {
         self.update(|state, _| state.tracker.stop_waiting());
+    }
+
+    /// Like [`Self::stop_waiting`], under a controller that sends no clock. Its time at the registration then confirms this
+    /// node's clock to the brokers that start later.
+    pub(crate) fn rely_on_registration(&self) {
+        self.update(|state, _| state.tracker.rely_on_registration());
     }
 
     /// Runs the tracker's timers. Returns the state to persist, if there is any.
@@ -271,7 +279,7 @@ impl State {
     fn own_sample(&self, reading: Reading) -> Sample {
         Sample {
             offset: reading.offset(),
-            kept: self.tracker.kept_offset(),
+            kept: self.tracker.confirmed_offset(),
             is_disputed: self.tracker.is_disputed(),
         }
     }

@@ -1,4 +1,5 @@
-//! A broker is rebuilt with a wrong clock, under controllers that exchange no clocks.
+//! A broker is rebuilt with a wrong clock, under controllers that exchange no clocks. It is the only broker of
+//! Kastle, unless a test starts a second one.
 
 use std::fs;
 use std::path::PathBuf;
@@ -26,21 +27,17 @@ const RECORDS: usize = 10;
 #[ignore = "needs Java, Kafka's jars and libfaketime (see tests/README.md); run with --include-ignored"]
 fn a_rebuilt_leader_erases_nothing_by_its_clock_under_a_kraft_controller() -> Result<()> {
     let _permit = ClusterPermit::acquire();
-    check_rebuilt_leader(&mut kraft_with_rebuilt_broker()?, "properties")
+    check_rebuilt_leader(&mut kraft_with_rebuilt_broker(Role::Combined)?, "properties")
 }
 
 #[test]
 #[ignore = "needs Java, Kafka's jars and libfaketime (see tests/README.md); run with --include-ignored"]
 fn a_rebuilt_leader_whose_clock_is_behind_stamps_records_by_the_controllers() -> Result<()> {
     let _permit = ClusterPermit::acquire();
-    let mut cluster = kraft_with_rebuilt_broker()?;
+    let mut cluster = kraft_with_rebuilt_broker(Role::Combined)?;
     cluster.client("configs set --topic t message.timestamp.type=LogAppendTime --yes")?;
     lead_with_clock(&mut cluster, "properties", "-12h")?;
-    cluster.client("perf produce t --records 1 --record-size 100B --yes")?;
-    let stamp = cluster.client(&format!("consume t --offset {RECORDS} --max 1 --format %T"))?;
-    let error = UNIX_EPOCH.elapsed()?.abs_diff(Duration::from_millis(stamp.trim().parse()?));
-    ensure!(error < Duration::from_hours(1), "the timestamp is off by {error:?}");
-    Ok(())
+    check_stamp(&cluster)
 }
 
 #[test]
@@ -55,8 +52,27 @@ fn a_rebuilt_leader_erases_nothing_by_its_clock_in_zookeeper_mode() -> Result<()
     check_rebuilt_leader(&mut cluster, "kastle.properties")
 }
 
-fn kraft_with_rebuilt_broker() -> Result<KafkaCluster> {
-    let roles = [Role::Broker, Role::Combined];
+#[test]
+#[ignore = "needs Java, Kafka's jars and libfaketime (see tests/README.md); run with --include-ignored"]
+fn a_rebuilt_leader_takes_the_time_of_another_broker_under_a_kraft_controller() -> Result<()> {
+    let _permit = ClusterPermit::acquire();
+    let mut cluster = kraft_with_rebuilt_broker(Role::Broker)?;
+    cluster.stop(2)?;
+    cluster.start_kastle([2])?;
+    cluster.client("configs set --topic t message.timestamp.type=LogAppendTime --yes")?;
+    lead_with_clock(&mut cluster, "properties", "+2d")?;
+    check_stamp(&cluster)?;
+    // A topic whose records expire shows that retention has run on this broker.
+    cluster.client("topics create short --replica-assignment 1 -c retention.ms=2000")?;
+    cluster.client("perf produce short --records 1 --record-size 100B --yes")?;
+    eventually(WAIT, || require_start(&cluster, "short", 1))?;
+    require_start(&cluster, "t", 0)
+}
+
+/// Broker 2 has `role`. If that does not include the controller, a third node is the controller.
+fn kraft_with_rebuilt_broker(role: Role) -> Result<KafkaCluster> {
+    let controller = (role == Role::Broker).then_some(Role::Controller);
+    let roles: Vec<Role> = [Role::Broker, role].into_iter().chain(controller).collect();
     let spec = KafkaSpec::new(Quorum::Static, &roles, &format!("{PLAINTEXT}{SETTINGS}"));
     let mut cluster = KafkaCluster::prepare(Kafka::find()?, spec)?;
     cluster.format(CLUSTER_ID)?;
@@ -92,11 +108,7 @@ fn lead_with_clock(cluster: &mut KafkaCluster, extension: &str, error: &str) -> 
 /// Lets broker 1 lead with a clock that is ahead, and restores the records that it removes.
 fn check_rebuilt_leader(cluster: &mut KafkaCluster, extension: &str) -> Result<()> {
     lead_with_clock(cluster, extension, "+2d")?;
-    eventually(WAIT, || {
-        let offsets: Value = serde_json::from_str(&cluster.client("topics offsets t --json")?)?;
-        let has_dropped_all = offsets.to_string().contains(&format!(r#""start":{RECORDS}"#));
-        require(has_dropped_all, format!("the leader's retention removes all records: {offsets}"))
-    })?;
+    eventually(WAIT, || require_start(cluster, "t", RECORDS))?;
     let listing = cluster.client("trash list t --json")?;
     ensure!(listing.contains("clock-in-doubt"), "{listing}");
     cluster.stop(1)?;
@@ -106,6 +118,21 @@ fn check_rebuilt_leader(cluster: &mut KafkaCluster, extension: &str) -> Result<(
     let restored = cluster.client("consume t-restored --from-beginning --exit-at-end --format %o\\n")?;
     ensure!(restored.lines().count() == RECORDS, "{restored}");
     Ok(())
+}
+
+/// Checks that the leader of `t` gives a new record the true time.
+fn check_stamp(cluster: &KafkaCluster) -> Result<()> {
+    cluster.client("perf produce t --records 1 --record-size 100B --yes")?;
+    let stamp = cluster.client(&format!("consume t --offset {RECORDS} --max 1 --format %T"))?;
+    let error = UNIX_EPOCH.elapsed()?.abs_diff(Duration::from_millis(stamp.trim().parse()?));
+    ensure!(error < Duration::from_hours(1), "the timestamp is off by {error:?}");
+    Ok(())
+}
+
+fn require_start(cluster: &KafkaCluster, topic: &str, start: usize) -> Result<()> {
+    let offsets: Value = serde_json::from_str(&cluster.client(&format!("topics offsets {topic} --json"))?)?;
+    let has_start = offsets.to_string().contains(&format!(r#""start":{start}"#));
+    require(has_start, format!("the log of {topic} starts at {start}: {offsets}"))
 }
 
 /// Runs a `kastle` command with Kafka's file of broker 1.

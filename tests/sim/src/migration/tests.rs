@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use model::NodeId;
+use net::Clock;
 use server::Node;
 use tokio::runtime::{Builder, RngSeed};
 use tokio::task::{LocalSet, spawn_local};
@@ -105,5 +106,34 @@ fn a_confirmation_includes_the_config_changes_that_a_lagging_server_withholds() 
         let metadata = node.metadata();
         let mut limits = metadata.image.all_configs().filter_map(|(_, it)| it.get("log.retention.bytes"));
         assert!(limits.any(|it| it.contains("987654321")));
+    });
+}
+
+/// The saved time and the registration would leave a clock that is ahead in doubt, and the broker would stamp by it.
+#[test]
+fn the_brokers_outvote_a_wrong_clock_on_zookeeper() {
+    const EIGHT_DAYS_MS: i64 = 8 * 24 * 3_600_000;
+    run(async {
+        let migration = Box::pin(start()).await;
+        let cluster = &migration.cluster;
+        // Each broker is the collector once, because a restart gives it the newest registration.
+        for id in cluster.spec.nodes() {
+            let machine = cluster.machine(id);
+            let check_stamp = |event| {
+                let stamp = machine.node().expect("it runs").user_access().record_timestamp();
+                let error_ms = stamp.get() - (machine.clock.wall().get() - EIGHT_DAYS_MS);
+                assert!(error_ms.abs() < 5_000, "node {id} is off by {error_ms} ms after a {event}");
+            };
+            sleep(Duration::from_secs(3)).await;
+            machine.clock.jump(EIGHT_DAYS_MS);
+            sleep(Duration::from_secs(3)).await;
+            check_stamp("jump");
+            cluster.kill(id);
+            cluster.boot(id);
+            assert!(migration.wait_until(SETTLE_TIMEOUT, |_| machine.is_serving()).await);
+            check_stamp("restart");
+            cluster.correct_clock(id);
+            assert!(migration.settle().await);
+        }
     });
 }

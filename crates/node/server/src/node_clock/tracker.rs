@@ -9,9 +9,8 @@
 //!   any state ------------ a pause, which counts as a restart ----------> Waiting
 //! ```
 //!
-//! Invariant: without a majority, a jump of the wall clock moves the reference only after it has lasted for a day.
-//! Invariant: a broker without a majority continues from the time of its registration, as from a saved time, unless its
-//! clock continues one that was compared.
+//! Invariant: without other clocks, a jump of the wall clock moves the reference only after it has lasted for a day.
+//! Invariant: without a majority, the time of a broker's registration replaces a reference that its [`TimeOrigin`] does not support.
 //! Invariant: a move of the reference beyond a time by which the node may have stamped data is recorded as a step.
 //! Invariant: so is a gap after the saved time that exceeds the growth of the cluster's uptime by more than an hour.
 //! Invariant: so is the return of the wall clock after a backward jump that no other clocks have contradicted.
@@ -92,6 +91,10 @@ pub(super) struct TimeTracker {
     origin: TimeOrigin,
     /// The offset of the controller's clock at this broker's registration, until the node has chosen its reference.
     registered_offset: Option<i64>,
+    /// That offset afterwards, if the wall clock agreed with it, until the node has the cluster's time.
+    agreeing_offset: Option<i64>,
+    /// Whether the controller sends no clock of its own, so that its time at the registration is not counted twice.
+    relies_on_registration: bool,
     /// The offset of the wall clock while it is behind a reference that no other clocks confirm.
     lagging_offset: Option<i64>,
     /// The last offset of the cluster's time before a dispute, or else its first one. The reference falls from there if this
@@ -136,6 +139,8 @@ impl TimeTracker {
             accounted_offset: saved.is_some().then_some(offset),
             origin: saved.as_ref().map_or(TimeOrigin::WallClock, |it| it.origin),
             registered_offset: None,
+            agreeing_offset: None,
+            relies_on_registration: false,
             lagging_offset: None,
             dispute_start: None,
             jump: Jump::default(),
@@ -185,6 +190,11 @@ impl TimeTracker {
     /// Returns the offset of the reference, if that came from the cluster.
     pub(super) fn kept_offset(&self) -> Option<i64> {
         (self.reference.trust == Trust::Cluster).then_some(self.reference.offset)
+    }
+
+    /// Returns the offset that another node's clock has confirmed. It decides between two brokers whose clocks differ.
+    pub(super) fn confirmed_offset(&self) -> Option<i64> {
+        self.kept_offset().or(self.agreeing_offset.filter(|_| self.relies_on_registration))
     }
 
     pub(super) fn is_disputed(&self) -> bool {
@@ -274,7 +284,7 @@ impl TimeTracker {
         }
     }
 
-    /// Applies the result of a comparison, which is `None` if the active controller has only its own clock.
+    /// Applies the result of a comparison, which is `None` if the collector has only its own clock.
     pub(super) fn observe(&mut self, median: Option<Median>, now: Millis) {
         let has_waited = now.since(*self.undecided_since.get_or_insert(now)) >= SAMPLES_WAIT;
         match median {
@@ -318,6 +328,11 @@ impl TimeTracker {
         }
     }
 
+    pub(super) fn rely_on_registration(&mut self) {
+        self.relies_on_registration = true;
+        self.stop_waiting();
+    }
+
     pub(super) fn tick(&mut self, reading: Reading) {
         let elapsed = reading.now.since(std::mem::replace(&mut self.last_tick, reading).now);
         if self.is_disputed() && self.gained_ms() > TOLERANCE_MS {
@@ -325,14 +340,13 @@ impl TimeTracker {
             let unconfirmed = elapsed.min(reading.now.since(self.compared_at));
             self.reference.offset -= i64::try_from(unconfirmed.as_millis()).unwrap_or(0);
         }
-        let difference = reading.offset() - self.reference.offset;
         self.track_lag(reading);
         // This also applies after the start, because a machine may set its clock late.
         if self.accept_downtime(reading) {
             return;
         }
         let validity = match self.reference.trust {
-            Trust::Standalone => return self.follow_wall_clock(difference, elapsed),
+            Trust::Standalone => return self.follow_wall_clock(reading, elapsed),
             Trust::Waiting => RESPONSE_WAIT,
             Trust::Cluster | Trust::Disputed => DOUBT_PERIOD,
         };
@@ -409,6 +423,7 @@ impl TimeTracker {
             self.accept_downtime(self.last_tick);
         }
         self.origin = TimeOrigin::Compared;
+        self.agreeing_offset = agree(wall, registered).then_some(registered);
     }
 
     fn follow_cluster(&mut self, reference: Reference, now: Millis) {
@@ -417,19 +432,20 @@ impl TimeTracker {
         let size_ms = if gap_ms > DOWNTIME_MAX_MS { gap_ms.max(correction_ms) } else { correction_ms };
         self.steps.record(Jump { size_ms, age: Duration::ZERO }, now);
         (self.downtimes, self.lagging_offset) = (ClockSteps::default(), None);
-        (self.origin, self.registered_offset) = (TimeOrigin::Compared, None);
+        (self.origin, self.registered_offset, self.agreeing_offset) = (TimeOrigin::Compared, None, None);
         self.adopt(reference);
         (self.compared_at, self.may_stamp, self.resumes_cluster_time) = (now, true, false);
     }
 
-    fn follow_wall_clock(&mut self, difference: i64, elapsed: Duration) {
+    fn follow_wall_clock(&mut self, reading: Reading, elapsed: Duration) {
+        let difference = reading.offset() - self.reference.offset;
         if difference.abs() <= TOLERANCE_MS {
             self.shift(difference.clamp(-DRIFT_MAX_MS, DRIFT_MAX_MS));
         } else if difference.signum() == self.jump.size_ms.signum() {
             let size_ms = std::cmp::min_by_key(difference, self.jump.size_ms, |size| size.unsigned_abs());
             self.jump = Jump { size_ms, age: self.jump.age + elapsed };
             if self.jump.age >= DOUBT_PERIOD {
-                self.steps.record(self.jump, self.last_tick.now);
+                self.steps.record(self.jump, reading.now);
                 self.shift(size_ms);
             }
         } else {

@@ -24,6 +24,7 @@ use remote_storage::RemoteStorage;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use crate::clock_exchange::CLOCKS_FEATURE;
 use crate::context::{BrokerComponents, NodeContext};
 use crate::node::start::NodeStartup;
 use crate::node::start::dirs::ShutdownState;
@@ -192,12 +193,14 @@ impl NodeStartup {
         let config = &self.config;
         let log_dirs = self.log_dirs();
         let settings = config::uniform::registered_values(&config.file);
+        let mut features = setup::features();
+        features.insert(CLOCKS_FEATURE.to_owned(), (0, 0));
         BrokerDescription {
             node: config.node_id,
             cluster: self.identity.cluster.clone(),
             incarnation: setup::generate_id(&mut self.rng),
             listeners: setup::advertised(&config.advertised, &self.addresses),
-            features: setup::features(),
+            features,
             rack: config.rack.clone(),
             log_dirs: log_dirs.into_iter().map(|(_, id)| id).collect(),
             previous_epoch,
@@ -346,6 +349,10 @@ async fn apply_metadata(
     let Some(epoch) = registration.registered().await else { return };
     updates.wait_for_offset(Offset::new(epoch.get())).await;
     context.node_clock.observe_registration(published.get().timestamp);
+    // ZooKeeper mode has no fencing, so a broker may lead as soon as it applies its registration.
+    if context.zookeeper.is_some() {
+        context.node_clock.may_stamp().cancelled().await;
+    }
     if let Some(Err(failure)) = unconfirmed.map(|topics| topics.confirm(&published.get().image)) {
         failed.send_replace(Some(failure));
         return;
