@@ -58,7 +58,7 @@ fn a_rebuilt_leader_takes_the_time_of_another_broker_under_a_kraft_controller() 
     let _permit = ClusterPermit::acquire();
     let mut cluster = kraft_with_rebuilt_broker(Role::Broker)?;
     cluster.stop(2)?;
-    cluster.start_kastle([2])?;
+    cluster.start_kastle_with([2], "properties")?;
     cluster.client("configs set --topic t message.timestamp.type=LogAppendTime --yes")?;
     lead_with_clock(&mut cluster, "properties", "+2d")?;
     check_stamp(&cluster)?;
