@@ -102,7 +102,7 @@ impl NodeClock {
         self.update(|state, reading| ExchangeClocks {
             node_id: self.node.get(),
             time: reading.wall.get(),
-            kept_time: state.tracker.confirmed_offset().map_or(-1, |it| time_at(it, reading.now).get()),
+            kept_time: state.tracker.kept_offset().map_or(-1, |it| time_at(it, reading.now).get()),
             sent_at: time_at(receiver_lead_ms, reading.now).get(),
             uptime_ms: state.tracker.uptime_ms(reading.now),
             is_disputed: state.tracker.is_disputed(),
@@ -168,10 +168,9 @@ impl NodeClock {
         self.update(|state, _| state.tracker.stop_waiting());
     }
 
-    /// Like [`Self::stop_waiting`], under a controller that sends no clock. Its time at the registration then confirms this
-    /// node's clock to the brokers that start later.
-    pub(crate) fn rely_on_registration(&self) {
-        self.update(|state, _| state.tracker.rely_on_registration());
+    /// Notes that the controller sends no clock, so that the time of the registration counts as one in a tie.
+    pub(crate) fn count_registration(&self) {
+        self.update(|state, _| state.tracker.count_registration());
     }
 
     /// Runs the tracker's timers. Returns the state to persist, if there is any.
@@ -279,7 +278,7 @@ impl State {
     fn own_sample(&self, reading: Reading) -> Sample {
         Sample {
             offset: reading.offset(),
-            kept: self.tracker.confirmed_offset(),
+            kept: self.tracker.kept_offset(),
             is_disputed: self.tracker.is_disputed(),
         }
     }

@@ -59,6 +59,10 @@ fn a_rebuilt_leader_takes_the_time_of_another_broker_under_a_kraft_controller() 
     let mut cluster = kraft_with_rebuilt_broker(Role::Broker)?;
     cluster.stop(2)?;
     cluster.start_kastle_with([2], "properties")?;
+    // Two clocks that agree give broker 2 the cluster's time.
+    cluster.start_kastle_with([1], "properties")?;
+    lose_broker(&mut cluster)?;
+    format_broker(&cluster)?;
     cluster.client("configs set --topic t message.timestamp.type=LogAppendTime --yes")?;
     lead_with_clock(&mut cluster, "properties", "+2d")?;
     check_stamp(&cluster)?;
@@ -77,8 +81,12 @@ fn kraft_with_rebuilt_broker(role: Role) -> Result<KafkaCluster> {
     let mut cluster = KafkaCluster::prepare(Kafka::find()?, spec)?;
     cluster.format(CLUSTER_ID)?;
     write_and_lose_broker(&mut cluster)?;
-    run_with_file(&cluster, &format!("storage format --cluster-id={CLUSTER_ID}"))?;
+    format_broker(&cluster)?;
     Ok(cluster)
+}
+
+fn format_broker(cluster: &KafkaCluster) -> Result<String> {
+    run_with_file(cluster, &format!("storage format --cluster-id={CLUSTER_ID}"))
 }
 
 /// Starts Kafka, writes the topic `t`, and then removes broker 1 with its files.
@@ -86,6 +94,10 @@ fn write_and_lose_broker(cluster: &mut KafkaCluster) -> Result<()> {
     cluster.start_all_kafka()?;
     cluster.client(&format!("topics create t {TOPIC}"))?;
     cluster.client(&format!("perf produce t --records {RECORDS} --record-size 100B --yes"))?;
+    lose_broker(cluster)
+}
+
+fn lose_broker(cluster: &mut KafkaCluster) -> Result<()> {
     cluster.stop(1)?;
     Ok(fs::remove_dir_all(cluster.dir.join("data-1"))?)
 }

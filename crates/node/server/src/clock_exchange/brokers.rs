@@ -47,6 +47,7 @@ impl<'a> BrokerExchange<'a> {
         if context.broker.is_none() {
             return clock.stop_waiting();
         }
+        clock.count_registration();
         let Some(peers) = registered_brokers(context, &versioned.image) else { return };
         let has_other_clock = if collector.is_some_and(|it| it.id == context.node) {
             clock.compare_samples(&peers);
@@ -57,7 +58,7 @@ impl<'a> BrokerExchange<'a> {
             false
         };
         if !has_other_clock {
-            clock.rely_on_registration();
+            clock.stop_waiting();
         }
     }
 

@@ -92,36 +92,6 @@ async fn a_short_downtime_counts_as_age_only_once_the_cluster_confirms_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_registration_decides_between_two_brokers_unless_the_controller_sends_its_own_clock() {
-    const TRUE_TIME: i64 = 1_700_000_000_000;
-    for error_ms in [-700_000_000, 700_000_000] {
-        for sends_clock in [false, true] {
-            let first = clock(1);
-            first.observe_registration(first.wall());
-            if sends_clock {
-                first.stop_waiting()
-            } else {
-                first.rely_on_registration()
-            }
-            // This broker shares its machine with the active controller.
-            let machine = VirtualClock::starting_at(Timestamp::new(TRUE_TIME + error_ms));
-            let second = NodeClock::new(NodeId::new(2), Arc::new(machine), None);
-            second.observe_registration(second.wall());
-            assert!(
-                second.handle_response(&first.handle_request(&second.request(0), Some(&BTreeSet::new())))
-            );
-            assert_eq!(second.has_majority(), !sends_clock);
-            if !sends_clock {
-                assert_eq!(first.agreed(), AgreedTime::exact(first.wall()));
-                let AgreedTime { confirmed, presumed, stamp } = second.agreed();
-                assert_eq!([presumed, stamp], [first.wall(); 2]);
-                assert_eq!(confirmed, first.wall().min(second.wall()));
-            }
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn extreme_values_confirm_no_later_time() {
     let clock = clock(1);
     for time in [i64::MIN, i64::MAX] {

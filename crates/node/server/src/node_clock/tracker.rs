@@ -91,10 +91,10 @@ pub(super) struct TimeTracker {
     origin: TimeOrigin,
     /// The offset of the controller's clock at this broker's registration, until the node has chosen its reference.
     registered_offset: Option<i64>,
-    /// That offset afterwards, if the wall clock agreed with it, until the node has the cluster's time.
+    /// That offset, if the wall clock agreed with it and had not gone back, until other clocks set the reference.
     agreeing_offset: Option<i64>,
-    /// Whether the controller sends no clock of its own, so that its time at the registration is not counted twice.
-    relies_on_registration: bool,
+    /// Whether the controller sends no clock of its own. Otherwise its time at the registration would count twice.
+    counts_registration: bool,
     /// The offset of the wall clock while it is behind a reference that no other clocks confirm.
     lagging_offset: Option<i64>,
     /// The last offset of the cluster's time before a dispute, or else its first one. The reference falls from there if this
@@ -140,7 +140,7 @@ impl TimeTracker {
             origin: saved.as_ref().map_or(TimeOrigin::WallClock, |it| it.origin),
             registered_offset: None,
             agreeing_offset: None,
-            relies_on_registration: false,
+            counts_registration: false,
             lagging_offset: None,
             dispute_start: None,
             jump: Jump::default(),
@@ -190,11 +190,6 @@ impl TimeTracker {
     /// Returns the offset of the reference, if that came from the cluster.
     pub(super) fn kept_offset(&self) -> Option<i64> {
         (self.reference.trust == Trust::Cluster).then_some(self.reference.offset)
-    }
-
-    /// Returns the offset that another node's clock has confirmed. It decides between two brokers whose clocks differ.
-    pub(super) fn confirmed_offset(&self) -> Option<i64> {
-        self.kept_offset().or(self.agreeing_offset.filter(|_| self.relies_on_registration))
     }
 
     pub(super) fn is_disputed(&self) -> bool {
@@ -298,10 +293,9 @@ impl TimeTracker {
             Some(median) if self.reference.trust == Trust::Cluster => self.confirm(&median.encode(), now),
             Some(Median::Tie { later, .. } | Median::Minority(later)) if self.lacks_cluster_time() => {
                 // A stamp cannot wait long for further clocks, and one that is too early loses records.
-                let (own, limit) = (self.reference.offset, self.reference.offset + DOWNTIME_MAX_MS);
                 // One that is far too late stops retention in its partition.
-                self.reference.later =
-                    if self.has_resumed_at(own) { later.clamp(own, limit) } else { later.max(own) };
+                let limit = self.supported_offset().map_or(i64::MAX, |it| it + DOWNTIME_MAX_MS);
+                self.reference.later = later.min(limit).max(self.reference.offset);
                 if has_waited {
                     self.use_own_clock(self.reference.later);
                 } else if agree(later, self.reference.offset) {
@@ -317,6 +311,9 @@ impl TimeTracker {
     pub(super) fn observe_registration(&mut self, time: Timestamp, reading: Reading) {
         self.tick(reading);
         self.registered_offset = self.lacks_cluster_time().then(|| offset_of(time, reading.now));
+        let has_gone_back = self.reference.offset - reading.offset() > TOLERANCE_MS;
+        self.agreeing_offset =
+            self.registered_offset.filter(|it| agree(*it, reading.offset()) && !has_gone_back);
         if self.reference.trust == Trust::Standalone {
             self.use_own_clock(self.reference.later);
         }
@@ -328,9 +325,8 @@ impl TimeTracker {
         }
     }
 
-    pub(super) fn rely_on_registration(&mut self) {
-        self.relies_on_registration = true;
-        self.stop_waiting();
+    pub(super) fn count_registration(&mut self) {
+        self.counts_registration = true;
     }
 
     pub(super) fn tick(&mut self, reading: Reading) {
@@ -376,13 +372,17 @@ impl TimeTracker {
             // A clock that has jumped causes no tie, so one of the machines runs at a wrong rate, or was suspended.
             Trust::Cluster => self.reference.offset - earlier > TOLERANCE_MS,
             Trust::Disputed => true,
-            Trust::Waiting | Trust::Standalone => has_waited && !self.has_resumed_at(earlier),
+            Trust::Waiting | Trust::Standalone => {
+                has_waited && !self.supported_offset().is_some_and(|it| agree(it, earlier))
+            }
         }
     }
 
-    /// Whether the node has kept the cluster's time across a short downtime, and `offset` agrees with it.
-    fn has_resumed_at(&self, offset: i64) -> bool {
-        self.resumes_cluster_time && !self.lacks_downtime && agree(self.reference.offset, offset)
+    /// Returns the node's time if more than its own clock supports it: the cluster's time from before a short downtime, or
+    /// the controller's at the registration. The controller may share a machine, so it only protects from later clocks.
+    fn supported_offset(&self) -> Option<i64> {
+        let resumed = (self.resumes_cluster_time && !self.lacks_downtime).then_some(self.reference.offset);
+        resumed.or(self.agreeing_offset.filter(|_| self.counts_registration))
     }
 
     /// Extends the validity of the reference, if one of `offsets` agrees with it.
@@ -423,7 +423,6 @@ impl TimeTracker {
             self.accept_downtime(self.last_tick);
         }
         self.origin = TimeOrigin::Compared;
-        self.agreeing_offset = agree(wall, registered).then_some(registered);
     }
 
     fn follow_cluster(&mut self, reference: Reference, now: Millis) {

@@ -10,6 +10,7 @@
 //!   rebuild      restarts it without its file
 //!   upgrade      restarts it with only the times of its other files
 //!   registered N a controller with this error registers it
+//!   foreign      that controller sends no clock
 //!   median A B   the active controller returns these errors, or no time if there are none
 //!   median A     it returns the error of a minority
 //!   alone        there are no other clocks
@@ -74,6 +75,7 @@ fn check(script: &str) {
             ("registered", &[error]) => {
                 tracker.observe_registration(time_at(offset + error, now), machine.read());
             }
+            ("foreign", []) => tracker.count_registration(),
             ("median", errors) => {
                 let offsets: Vec<i64> = errors.iter().map(|error| offset + error).collect();
                 tracker.observe(Median::decode(&offsets), now);
@@ -188,6 +190,28 @@ fn a_controllers_wrong_clock_removes_nothing_on_a_new_broker_and_yields_to_the_c
     check("alone; registered -9000; is -9000 0 0; median 0 0; is 0 0 0; skips 2000 0");
     check("registered -9000; median 0 0; skips 2000 0; run 1500; is 0 0 0");
     check("median 0 0; registered -9000; run 1500; is 0 0 0");
+}
+
+#[test]
+fn a_broker_that_agrees_with_a_foreign_controller_removes_nothing_by_a_later_clock() {
+    let tie = "median 0 9000; run 1; median 0 9000";
+    check(&format!("foreign; registered 0; {tie}; is 0 0 60"));
+    check(&format!("foreign; alone; registered 0; {tie}; is 0 0 60"));
+    check(&format!("alone; upgrade; foreign; registered 0; {tie}; is 0 0 60"));
+    check(&format!("median 0 0; restart 3000; foreign; registered 0; {tie}; is -3000 0 60"));
+    // A controller that sends its clock is part of the tie.
+    check(&format!("registered 0; {tie}; is 0 9000 9000"));
+}
+
+#[test]
+fn a_broker_that_shares_the_wrong_clock_of_a_foreign_controller_still_disputes() {
+    check(
+        "clock 9000; rebuild; foreign; registered 9000; median 0 9000; run 1; median 0 9000; is 0 9000 9000",
+    );
+    let (behind, tie) = ("foreign; registered -9000", "median -9000 0; run 1; median -9000 0");
+    check(&format!("median 0 0; clock -9000; restart 600; {behind}; {tie}; is -9000 0 0"));
+    // The other broker has the correct clock.
+    check(&format!("median 0 0; restart 600; {behind}; {tie}; is -9000 0 0"));
 }
 
 #[test]
