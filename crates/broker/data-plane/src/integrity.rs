@@ -3,6 +3,7 @@
 //! ```text
 //!   segments   runs the log's verifier over a range; all the others use it
 //!   gaps       queries other replicas about a gap that no manifest explains
+//!   starts     does the same for the offsets before the first segment
 //!   live_keys  finds the records in a gap that compaction cannot have removed
 //!   holds      finds such gaps after startup, and retries the undecided ones
 //!   peer_fetch reads a replica on Kafka or release 0.4
@@ -25,6 +26,7 @@ pub mod requested;
 mod samples;
 pub mod scrub;
 mod segments;
+mod starts;
 
 pub use compare::{confirm_difference, differing_peer};
 pub use segments::{verify, verify_unlisted};

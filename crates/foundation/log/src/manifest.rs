@@ -103,6 +103,8 @@ pub(crate) struct ManifestFile {
     pub is_start_undecided: bool,
     /// Whether nothing shows that they ever existed, because the log starts with messages of format 0 or 1.
     pub is_start_unrecorded: bool,
+    /// The start that Kafka or an earlier release has left, until it is compared with the other replicas.
+    pub inherited_start: Option<Offset>,
     /// The first segment that was repaired while other damage remained. Its transaction state may include that damage.
     pub unrebuilt_from: Option<Offset>,
     /// Whether the file was older than the checkpoint at startup.

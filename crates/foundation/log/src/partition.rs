@@ -27,6 +27,7 @@ mod gaps;
 mod header_check;
 mod identity;
 mod inherited;
+mod inherited_start;
 mod leader_epochs;
 mod listing;
 mod lookup;

@@ -71,7 +71,12 @@ impl MetadataApplier {
         let has_peers = assigned.is_some_and(|it| it.replicas.len() > 1);
         let mut state = partition.peek();
         let is_compacted = state.settings.topic.cleanup.compact;
+        let is_tiered = state.settings.topic.remote.is_enabled;
         let Some(log) = &mut state.log else { return };
+        // The local logs of a tiered partition start at different offsets.
+        if !has_peers || is_tiered {
+            log.confirm_inherited_start();
+        }
         if has_peers || !is_compacted {
             log.hold_gaps();
         }

@@ -1,4 +1,4 @@
-//! Decides whether offsets that no manifest explains are damage: a gap in an unlisted segment, or before the first one.
+//! Decides whether offsets that no manifest explains are damage: a gap in an unlisted segment.
 //!
 //! Compaction and retention can leave the same files as a lost segment. So a gap is damage only if another replica has a
 //! record in it. Where either log may be compacted, that record must be [live](super::live_keys). Without another
@@ -9,13 +9,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_link::{BrokerConnections, call_node};
+use cluster_link::call_node;
 use futures_util::future::join_all;
 use log::integrity::{Gap, Integrity};
 use log::{Log, LogError};
 use model::{NodeId, Offset};
 use private_rpc::operations::{ReadForRepair, RepairRange, RepairSourceRead};
-use records::batch::{BatchHeader, Batches};
+use records::batch::Batches;
 use tokio::time::timeout;
 use wire::api::ListenerKind;
 
@@ -34,7 +34,7 @@ const REMOVED_WAIT: Duration = Duration::from_secs(1_800);
 
 /// The result of comparing a gap with another replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PeerFinding {
+pub(super) enum PeerFinding {
     /// It has a record that this log should have.
     Loss,
     /// Its log covers the gap, and has no such record.
@@ -46,11 +46,10 @@ enum PeerFinding {
 }
 
 /// Another replica of a partition.
-struct GapPeer<'a> {
-    plane: &'a PlaneState,
-    partition: &'a Arc<Partition>,
+pub(super) struct GapPeer<'a> {
+    pub plane: &'a PlaneState,
+    pub partition: &'a Arc<Partition>,
     node: NodeId,
-    connections: BrokerConnections,
 }
 
 /// Whether `gap` is known damage, or another replica shows that it is. `None` if that is undecided.
@@ -98,7 +97,7 @@ pub(super) async fn is_damage(plane: &PlaneState, partition: &Arc<Partition>, ga
 
 /// Whether a gap is damage. An unavailable replica must not block an intact log, so the wait is limited if compaction or
 /// retention `is_plausible`.
-fn decide(findings: &[PeerFinding], is_plausible: bool, waited: Duration) -> Option<bool> {
+pub(super) fn decide(findings: &[PeerFinding], is_plausible: bool, waited: Duration) -> Option<bool> {
     if findings.contains(&PeerFinding::Loss) {
         return Some(true);
     }
@@ -111,89 +110,8 @@ fn decide(findings: &[PeerFinding], is_plausible: bool, waited: Duration) -> Opt
     (waited >= wait || !findings.contains(&PeerFinding::Unavailable)).then_some(false)
 }
 
-/// Records the oldest segments that were missing at startup as damage if another replica has their offsets, and allows
-/// reads and uploads if none has. A sole replica relies on its own files.
-pub(super) async fn resolve_missing_start(plane: &Arc<PlaneState>, partition: &Arc<Partition>) {
-    let gap = partition.peek().log.as_ref().map(|log| log.recorded_start_offset()..log.start_offset());
-    let Some(gap) = gap.filter(|it| !it.is_empty()) else { return };
-    let Some(peers) = peers(plane, partition) else { return };
-    let is_lost = peers.is_empty() && partition.peek().log.as_ref().is_some_and(Log::is_start_lost);
-    let mut queries = Vec::new();
-    for peer in &peers {
-        queries.push(Box::pin(read_start(&gap, |offsets| peer.read(offsets))));
-    }
-    let reads = join_all(queries).await;
-    let holder =
-        peers.iter().zip(&reads).find_map(|(peer, read)| Some((peer, first_batch_of(read.as_ref()?, &gap)?)));
-    if let Some((peer, _)) = holder
-        && Box::pin(peer.has_expired_messages(&gap)).await == Some(true)
-        && let Some(log) = &mut partition.peek().log
-    {
-        return log.release_start();
-    }
-    let first_batch = holder.map(|(_, it)| it);
-    let Some(first_batch) = first_batch.or(is_lost.then_some(gap.start)) else {
-        let findings: Vec<_> = reads.iter().map(|it| start_finding(it.as_ref(), gap.start)).collect();
-        let waited = plane.integrity.queue_gap(partition.key, false);
-        if let Some(log) = &mut partition.peek().log
-            && decide(&findings, log.is_start_unrecorded(), waited) == Some(false)
-        {
-            // The other replicas may have deleted only the first of the missing records.
-            let starts = reads.iter().flatten().map(|it| it.offsets.offsets().start);
-            match starts.filter(|it| gap.start < *it && *it < gap.end).min() {
-                Some(start) => log.confirm_start_offset(start),
-                None => log.release_start(),
-            }
-        }
-        return;
-    };
-    if let Err(error) = plane.store_finding(partition, move |log| log.record_missing_start(first_batch)).await
-    {
-        tracing::warn!(partition = %partition.name, %error, "cannot record the missing oldest segments of a log as damage");
-    }
-}
-
-/// Reads the start of `gap`. Kafka and release 0.4 report no offsets, so further reads find the part of it that they have.
-async fn read_start<F: Future<Output = Option<RepairSourceRead>>>(
-    gap: &Range<Offset>,
-    read: impl Fn(Range<Offset>) -> F,
-) -> Option<RepairSourceRead> {
-    let first = read(gap.clone()).await?;
-    if !first.offsets.offsets().is_empty() {
-        return Some(first);
-    }
-    let last = read(gap.end.plus(-1)..gap.end).await?;
-    if last.batches.is_empty() {
-        return Some(first);
-    }
-    let (mut absent, mut start) =
-        (gap.start, if first.batches.is_empty() { gap.end.plus(-1) } else { gap.start });
-    while start.since(absent) > 1 {
-        let middle = absent.plus(start.since(absent) / 2);
-        if read(middle..gap.end).await?.batches.is_empty() { absent = middle } else { start = middle }
-    }
-    let offsets = RepairRange { start: start.get(), end: last.confirmed_end };
-    Some(RepairSourceRead { offsets, confirmed_end: last.confirmed_end, ..first })
-}
-
-fn start_finding(read: Option<&RepairSourceRead>, start: Offset) -> PeerFinding {
-    match read {
-        None => PeerFinding::Unavailable,
-        Some(it) if !it.batches.is_empty() || it.offsets.offsets().contains(&start) => PeerFinding::Loss,
-        Some(it) if it.offsets.start > start.get() => PeerFinding::Agrees,
-        Some(_) => PeerFinding::Abstains,
-    }
-}
-
-/// Returns the base offset of the first batch, if the replica reports committed offsets that include all of `gap`.
-fn first_batch_of(read: &RepairSourceRead, gap: &Range<Offset>) -> Option<Offset> {
-    let first = Batches::new(&read.batches).next().and_then(Result::ok);
-    (read.batches_end > gap.start.get() && read.confirmed_end.min(read.offsets.end) >= gap.end.get())
-        .then(|| first.map_or(gap.start, |it| it.header.base_offset))
-}
-
 /// Returns the other replicas, or `None` if the partition is unknown.
-fn peers<'a>(plane: &'a PlaneState, partition: &'a Arc<Partition>) -> Option<Vec<GapPeer<'a>>> {
+pub(super) fn peers<'a>(plane: &'a PlaneState, partition: &'a Arc<Partition>) -> Option<Vec<GapPeer<'a>>> {
     let (options, published) = (&plane.options, plane.options.published.get());
     let assigned = published.image.partition(partition.key.0, partition.key.1)?;
     // A user must be able to replace a broker that cannot return.
@@ -203,55 +121,11 @@ fn peers<'a>(plane: &'a PlaneState, partition: &'a Arc<Partition>) -> Option<Vec
             && published.image.broker(node).is_none_or(|it| it.fenced)
             && plane.integrity.queue_gap(partition.key, false) >= REMOVED_WAIT
     };
-    let peer = |node| {
-        let client_id = format!("kastle-{}-gaps", options.node);
-        let connections = BrokerConnections::new(
-            options.network.clone(),
-            options.config.inter_broker_listener.clone(),
-            client_id,
-        );
-        GapPeer { plane, partition, node, connections }
-    };
-    Some(
-        assigned
-            .replicas
-            .iter()
-            .copied()
-            .filter(|it| *it != options.node && !is_abandoned(*it))
-            .map(peer)
-            .collect(),
-    )
+    let others = assigned.replicas.iter().copied().filter(|it| *it != options.node && !is_abandoned(*it));
+    Some(others.map(|node| GapPeer { plane, partition, node }).collect())
 }
 
 impl GapPeer<'_> {
-    /// Whether the replica's `gap` has only messages of format 0 or 1 that retention does not keep. Kafka records no log start
-    /// for those, and the segments that it removes end at other offsets on each replica.
-    async fn has_expired_messages(&self, gap: &Range<Offset>) -> Option<bool> {
-        let (limits, size) = {
-            let state = self.partition.peek();
-            let log = state.log.as_ref().filter(|it| it.is_start_unrecorded())?;
-            (state.settings.retention()?, log.size_bytes())
-        };
-        let now = self.plane.options.clock.agreed().confirmed;
-        let has_expired = |it: &BatchHeader| {
-            // Format 0 has no timestamps.
-            let age = (it.max_timestamp.get() >= 0).then(|| now.get().saturating_sub(it.max_timestamp.get()));
-            let age = age.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis);
-            limits.bytes.is_some_and(|limit| size >= limit)
-                || limits.age.zip(age).is_some_and(|(limit, age)| age > limit)
-        };
-        let mut next = gap.start;
-        while next < gap.end {
-            let read = self.read(next..gap.end).await.filter(|it| it.batches_end > next.get())?;
-            let headers = Batches::new(&read.batches).map_while(Result::ok).map(|it| it.header);
-            if !headers.filter(|it| it.base_offset < gap.end).all(|it| it.is_legacy() && has_expired(&it)) {
-                return Some(false);
-            }
-            next = Offset::new(read.batches_end);
-        }
-        Some(true)
-    }
-
     /// Returns `None` if the replica must be queried again.
     async fn compare(&self, gap: &Range<Offset>, was_cleaned: bool) -> Option<PeerFinding> {
         let (mut keys, mut next, mut finding) = (LiveKeys::new(gap.clone()), gap.start, PeerFinding::Agrees);
@@ -361,7 +235,7 @@ impl GapPeer<'_> {
     }
 
     /// Returns the replica's state and its first batches in `offsets`. Kafka and release 0.4 return only batches.
-    async fn read(&self, offsets: Range<Offset>) -> Option<RepairSourceRead> {
+    pub(super) async fn read(&self, offsets: Range<Offset>) -> Option<RepairSourceRead> {
         timeout(QUERY_TIMEOUT, Box::pin(self.request(offsets))).await.ok()?
     }
 
@@ -371,7 +245,7 @@ impl GapPeer<'_> {
         if published.image.broker(self.node)?.fenced {
             return None;
         }
-        let connection = self.connections.connection(&published.image, self.node).await.ok()?;
+        let connection = self.plane.gap_connections.connection(&published.image, self.node).await.ok()?;
         let request = ReadForRepair {
             topic_id: key.0,
             partition: key.1.get(),
@@ -405,32 +279,6 @@ fn has_records(batches: &[u8], gap: &Range<Offset>) -> bool {
 mod tests {
     use super::PeerFinding::{Abstains, Agrees, Loss, Unavailable};
     use super::*;
-
-    #[tokio::test]
-    async fn the_start_of_a_replica_that_reports_no_offsets_is_found_by_fetches() {
-        let gap = Offset::new(10)..Offset::new(50);
-        for (stored, start, finding, is_source) in [
-            (0..60, 10, Loss, true),
-            (0..30, 0, Loss, false),
-            (11..60, 11, Agrees, false),
-            (49..60, 49, Agrees, false),
-            (50..60, 0, Abstains, false),
-        ] {
-            let fetch = |offsets: Range<Offset>| {
-                let count = usize::from(stored.contains(&offsets.start.get()));
-                let end = offsets.start.get() + count as i64;
-                std::future::ready(Some(RepairSourceRead {
-                    batches: vec![0; count],
-                    batches_end: end,
-                    confirmed_end: end,
-                    ..RepairSourceRead::default()
-                }))
-            };
-            let read = read_start(&gap, fetch).await.expect("it is available");
-            assert_eq!((read.offsets.start, start_finding(Some(&read), gap.start)), (start, finding));
-            assert_eq!(first_batch_of(&read, &gap).is_some(), is_source, "{stored:?}");
-        }
-    }
 
     #[test]
     fn only_a_gap_without_any_sign_of_compaction_waits_without_limit() {

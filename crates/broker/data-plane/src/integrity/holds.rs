@@ -12,8 +12,8 @@ use metadata::Image;
 use model::{NodeId, Offset};
 use tokio::time::sleep;
 
-use crate::integrity::gaps;
 use crate::integrity::segments::verify;
+use crate::integrity::{gaps, starts};
 use crate::partitions::partition::{Partition, PartitionKey};
 use crate::partitions::plane::PlaneState;
 
@@ -98,7 +98,8 @@ async fn resolve(plane: &Arc<PlaneState>, key: PartitionKey) {
         })
     };
     let Some(partition) = plane.partition(key) else { return dequeue() };
-    Box::pin(gaps::resolve_missing_start(plane, &partition)).await;
+    Box::pin(starts::resolve_inherited(plane, &partition)).await;
+    Box::pin(starts::resolve_missing(plane, &partition)).await;
     let held: Option<Vec<_>> = partition.peek().log.as_ref().map(|log| log.held_segments().collect());
     for (segment, undecided) in held.unwrap_or_default() {
         let is_due = match undecided {
@@ -115,7 +116,7 @@ async fn resolve(plane: &Arc<PlaneState>, key: PartitionKey) {
     let state = partition.peek();
     // A damaged segment is not listed, so its repair decides the gap again, and must not start a new wait.
     if state.log.as_ref().is_none_or(|log| {
-        !log.lacks_oldest_segments() && !log.is_damaged() && log.held_segments().next().is_none()
+        !log.is_start_in_doubt() && !log.is_damaged() && log.held_segments().next().is_none()
     }) {
         dequeue();
     }

@@ -85,7 +85,7 @@ impl PlaneState {
         let mut state = partition.peek();
         let Some(log) = &mut state.log else { return };
         log.take_contradicted().into_iter().for_each(|it| self.suspect_range(partition.key, it));
-        if log.lacks_oldest_segments() || log.held_segments().next().is_some() {
+        if log.is_start_in_doubt() || log.held_segments().next().is_some() {
             self.integrity.gaps.send_modify(|gaps| {
                 gaps.insert(partition.key, GapWait::default());
             });

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
+use cluster_link::BrokerConnections;
 use disk::LentFiles;
 use locks::{Mutex, MutexGuard, RwLock, watch};
 use metadata::Image;
@@ -84,6 +85,8 @@ pub struct PlaneState {
     pub health: BrokerHealth,
     /// The damage of logs, and their pending verifications.
     pub integrity: IntegrityState,
+    /// The connections on which other replicas are queried about gaps. After a migration, each log may need a query.
+    pub gap_connections: BrokerConnections,
     /// A permit for each sync that may hold files.
     pub sync_permits: Arc<Semaphore>,
     /// Segment files that fetch responses hold.
@@ -120,6 +123,11 @@ impl PlaneState {
             tracer: Arc::new(BatchTracer::new(sampling_ratio)),
             txn_hooks: TxnHooks::new(Arc::new(TxnCoordinatorClient::new(&options))),
             schema_validator: OnceLock::new(),
+            gap_connections: BrokerConnections::new(
+                options.network.clone(),
+                options.config.inter_broker_listener.clone(),
+                format!("kastle-{}-gaps", options.node),
+            ),
             deletion_gate: DeletionGate::open(
                 dirs.disk.as_ref(),
                 dirs.all.iter().map(|(dir, _)| dir.clone()),

@@ -21,7 +21,7 @@ impl Log {
         for segment in self.segments.iter_mut().rev().skip(1).filter(|it| it.summary.is_none()) {
             segment.gap_hold.get_or_insert_default();
         }
-        self.manifest.is_start_undecided = self.lacks_oldest_segments();
+        self.manifest.is_start_undecided = self.is_start_in_doubt();
     }
 
     /// Also stops at the gaps before batches, above the compacted part. Only other replicas can decide those.
@@ -121,7 +121,7 @@ impl Log {
 
     /// Whether Kafka's retention explains the missing oldest segments as well as a loss does.
     pub fn is_start_unrecorded(&self) -> bool {
-        self.manifest.is_start_unrecorded
+        self.manifest.is_start_unrecorded || self.has_inherited_start()
     }
 
     /// Whether the manifest has begun to describe this log.
@@ -132,7 +132,7 @@ impl Log {
 
     /// Stops consumers at all undecided gaps again.
     pub fn block_gaps(&mut self) {
-        self.manifest.is_start_undecided |= self.manifest.is_start_unrecorded;
+        self.manifest.is_start_undecided |= self.is_start_unrecorded();
         for hold in self.segments.iter_mut().filter_map(|it| it.gap_hold.as_mut()) {
             hold.is_passable = false;
         }
@@ -141,7 +141,7 @@ impl Log {
     /// Lets consumers cross the gaps that end at or below `compacted_end`, or follow signs of compaction, and start at an
     /// [unrecorded](Self::is_start_unrecorded) start.
     pub fn pass_compacted_gaps(&mut self, compacted_end: Offset) {
-        self.manifest.is_start_undecided &= !self.manifest.is_start_unrecorded;
+        self.manifest.is_start_undecided &= !self.is_start_unrecorded();
         for index in 0..self.segments.len() {
             let is_compacted = self.segment_end(index) <= compacted_end;
             if let Some(hold) = &mut self.segments[index].gap_hold {

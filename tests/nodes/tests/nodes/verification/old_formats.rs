@@ -51,7 +51,10 @@ async fn migrate(starts: &[i64], (key, limit): (&str, &str)) -> Cluster {
 
 /// Returns the log start offset after those brokers have started.
 async fn start_after(starts: &[i64], limit: (&str, &str)) -> i64 {
-    let (mut cluster, nodes) = (migrate(starts, limit).await, &[2, 3][..starts.len()]);
+    boot_and_find_start(migrate(starts, limit).await, &[2, 3][..starts.len()]).await
+}
+
+async fn boot_and_find_start(mut cluster: Cluster, nodes: &[i32]) -> i64 {
     for node in nodes {
         cluster.boot(*node).await;
     }
@@ -68,7 +71,27 @@ async fn start_after(starts: &[i64], limit: (&str, &str)) -> i64 {
 
 #[test]
 fn an_oldest_segment_that_was_lost_under_kafka_is_repaired() {
-    run(async { assert_eq!(start_after(&[30, 25], ("retention.bytes", "1000000")).await, 25) });
+    // The second log has lost all its old messages, so that it starts at its first epoch.
+    for start in [30, 50] {
+        run(async move { assert_eq!(start_after(&[start, 25], ("retention.bytes", "1000000")).await, 25) });
+    }
+}
+
+#[test]
+fn a_damaged_log_start_checkpoint_hides_no_old_messages() {
+    // Kafka checkpoints only a start within a segment.
+    for (starts, expected) in [([29, 27], 27), ([47, 27], 27), ([57, 27], 27), ([27, 27], 27), ([37, 37], 37)]
+    {
+        run(async move {
+            let cluster = migrate(&[25, 25], ("retention.bytes", "1000000")).await;
+            for (node, start) in [2, 3].into_iter().zip(starts) {
+                let (path, text) = ("/data/log-start-offset-checkpoint", format!("0\n1\nt 0 {start}\n"));
+                disk::write_atomically(cluster.disk(node), Path::new(path), text.as_bytes())
+                    .expect("no fault");
+            }
+            assert_eq!(boot_and_find_start(cluster, &[2, 3]).await, expected, "{starts:?}");
+        });
+    }
 }
 
 #[test]
@@ -76,9 +99,32 @@ fn an_oldest_segment_that_retention_has_removed_is_no_damage() {
     for limit in [("retention.ms", "1000"), ("retention.bytes", "100")] {
         run(async move { assert_eq!(start_after(&[30, 25], limit).await, 30, "{limit:?}") });
     }
+    // Some of the messages below 50 are ahead of the test's clock, so only the size can explain their removal.
+    run(async { assert_eq!(start_after(&[50, 25], ("retention.bytes", "100")).await, 50) });
     for starts in [&[30][..], &[30, 30]] {
         run(async move { assert_eq!(start_after(starts, ("retention.ms", "-1")).await, 30, "{starts:?}") });
     }
+}
+
+#[test]
+fn a_consumer_skips_no_old_messages_before_the_start_is_compared() {
+    run(async {
+        let mut cluster = migrate(&[50, 25], ("retention.bytes", "1000000")).await;
+        cluster.boot(2).await;
+        let client = cluster.client(1).await;
+        wait_for_isr(&client, "t", "2 [2]").await;
+        // Longer than any wait for a replica that another one can replace.
+        sleep(Duration::from_secs(400)).await;
+        let (client, (_, id)) = (cluster.client(2).await, leader(&client, "t").await);
+        assert_eq!(fetch(&client, id, 30, 0).await, "KAFKA_STORAGE_ERRORhw=-1");
+        assert_eq!(offset_at(&client, "t", EARLIEST).await, 50);
+        cluster.boot(3).await;
+        sleep(Duration::from_secs(60)).await;
+        // The damage has moved the leadership.
+        wait_for_isr(&client, "t", "3 [2, 3]").await;
+        assert_eq!(offset_at(&cluster.client(3).await, "t", EARLIEST).await, 25);
+        assert!(cluster.disk(2).exists(&Path::new(LOG).join(format!("{:020}.log", 25))).expect("no fault"));
+    });
 }
 
 #[test]

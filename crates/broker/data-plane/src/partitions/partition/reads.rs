@@ -108,7 +108,7 @@ impl PartitionState {
         }
         let (log, high_watermark) = self.log_for_consumer(params.current_epoch, allows_follower)?;
         if params.offset < log.start_offset() {
-            log.check_start_decided()?;
+            log.check_start_confirmed()?;
         }
         let upper = if is_planted!(ReadAboveWatermark) { log.end_offset() } else { high_watermark };
         read_records(log, params, high_watermark, upper)
@@ -184,7 +184,7 @@ impl PartitionState {
         let upper = limit.map_or(end, |limit| limit.clamp(params.offset, end));
         *actions = PartitionActions::from_effects(effects);
         actions.wake |= has_start_changed;
-        let log_start = log.recorded_start_offset();
+        let log_start = log.start_for_followers();
         Ok(LogReadResult { log_start, ..read(log, params, high_watermark, upper, is_catching_up)? })
     }
 }

@@ -60,6 +60,9 @@ impl Log {
         {
             self.set_unexplained_start(explained_end);
         }
+        let is_first_start = params.synced_prefix.is_none() && !self.records_deletions();
+        self.manifest.inherited_start = Some(self.start_offset)
+            .filter(|it| is_first_start && *it > Offset::ZERO && !self.lacks_oldest_segments());
         Ok(())
     }
 
@@ -83,7 +86,7 @@ impl Log {
     }
 
     /// Stores a start that is unexplained, or that the epoch checkpoint does not show.
-    pub(super) fn store_start(&mut self) -> Result<(), LogError> {
+    pub(in crate::partition) fn store_start(&mut self) -> Result<(), LogError> {
         if self.manifest.contents.unexplained_start.is_some() || self.list_start() {
             self.store_manifest()?;
         }
