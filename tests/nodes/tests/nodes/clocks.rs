@@ -19,6 +19,8 @@ use crate::tiered::share_consume;
 
 const SETTINGS: &str = "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n\
     offsets.retention.minutes=1\noffsets.retention.check.interval.ms=500\nlog.retention.check.interval.ms=1000\n";
+const SHARE_STATE: &str = "share.coordinator.state.topic.num.partitions=1\n\
+    share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n";
 const EIGHT_DAYS_MS: i64 = 8 * 24 * 3_600_000;
 /// The wall clock when a test cluster starts.
 const START_MS: i64 = 1_700_000_000_000;
@@ -97,9 +99,7 @@ fn a_clock_that_is_behind_does_not_delay_expiry_on_the_other_node() {
 #[test]
 fn a_new_share_group_skips_no_records_by_a_clock_in_doubt() {
     run(async {
-        let state_topic = "share.coordinator.state.topic.num.partitions=1\n\
-            share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n";
-        let mut cluster = Cluster::start_configured(1, 1, format!("{SETTINGS}{state_topic}").leak()).await;
+        let mut cluster = Cluster::start_configured(1, 1, format!("{SETTINGS}{SHARE_STATE}").leak()).await;
         let client = cluster.client(1).await;
         create_on(&client, "t", &[1], &[("retention.ms", "-1")]).await;
         let (_, id) = leader(&client, "t").await;
@@ -108,6 +108,24 @@ fn a_new_share_group_skips_no_records_by_a_clock_in_doubt() {
         cluster.set_clock_error(1, EIGHT_DAYS_MS);
         join(&cluster, &TestGroup::new("g"), &[0]).await;
         share_consume(&client, id, "g", 0, 1).await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_new_share_group_starts_by_the_clusters_time_if_the_leaders_clock_is_behind() {
+    run(async {
+        let mut cluster = Cluster::start_configured(1, 2, format!("{SETTINGS}{SHARE_STATE}").leak()).await;
+        let client = cluster.client(1).await;
+        create_on(&client, "t", &[1], &[("message.timestamp.type", "LogAppendTime")]).await;
+        let (_, id) = leader(&client, "t").await;
+        assert_eq!(produce(&client, "t", -1, batch(&["old"], None)).await, Ok(0));
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(produce(&client, "t", -1, batch(&["new"], None)).await, Ok(1));
+        configure(&client, 32, "g", "share.auto.offset.reset", "by_duration:PT50S").await;
+        cluster.set_clock_error(1, -EIGHT_DAYS_MS);
+        join(&cluster, &TestGroup::new("g"), &[0]).await;
+        share_consume(&client, id, "g", 1, 2).await;
         cluster.stop_all().await;
     });
 }

@@ -156,12 +156,14 @@ async fn initial_offset(share_partition: &Arc<SharePartitionRuntime>) -> Result<
     }
 }
 
-/// Returns the earlier time of a clock in doubt, because a group never returns to the records that it has skipped.
+/// Returns the cluster's time, or else the earlier time of a clock in doubt, because a group never returns to the records
+/// that it has skipped.
 async fn confirmed_time(share_partition: &SharePartitionRuntime) -> Timestamp {
+    let clock = &share_partition.plane.options.clock;
     loop {
-        let time = share_partition.plane.options.clock.agreed();
+        let time = clock.agreed();
         if time.is_known() {
-            return time.confirmed;
+            return if clock.has_majority() { time.presumed } else { time.confirmed };
         }
         tokio::time::sleep(CLOCK_RETRY_INTERVAL).await;
     }
