@@ -168,7 +168,9 @@ impl TimeTracker {
     /// as during a long startup.
     pub(super) fn resume(&mut self, paused_at: Millis, reading: Reading) -> bool {
         let Some(saved) = self.saved(paused_at) else { return false };
-        *self = Self::new(reading, Some(saved));
+        // The broker does not register again. A jump ahead would not make it the earlier clock of a tie.
+        let Self { agreeing_offset, counts_registration, .. } = *self;
+        *self = Self { agreeing_offset, counts_registration, ..Self::new(reading, Some(saved)) };
         self.allow_stamps();
         true
     }
@@ -379,10 +381,13 @@ impl TimeTracker {
     }
 
     /// Returns the node's time if more than its own clock supports it: the cluster's time from before a short downtime, or
-    /// the controller's at the registration. The controller may share a machine, so it only protects from later clocks.
+    /// the controller's at the registration. The controller may share a machine, so it only protects from later clocks,
+    /// and not a new broker that has met them at its start.
     fn supported_offset(&self) -> Option<i64> {
         let resumed = (self.resumes_cluster_time && !self.lacks_downtime).then_some(self.reference.offset);
-        resumed.or(self.agreeing_offset.filter(|_| self.counts_registration))
+        resumed.or(self
+            .agreeing_offset
+            .filter(|_| self.counts_registration && self.origin != TimeOrigin::WallClock))
     }
 
     /// Extends the validity of the reference, if one of `offsets` agrees with it.
@@ -431,7 +436,10 @@ impl TimeTracker {
         let size_ms = if gap_ms > DOWNTIME_MAX_MS { gap_ms.max(correction_ms) } else { correction_ms };
         self.steps.record(Jump { size_ms, age: Duration::ZERO }, now);
         (self.downtimes, self.lagging_offset) = (ClockSteps::default(), None);
-        (self.origin, self.registered_offset, self.agreeing_offset) = (TimeOrigin::Compared, None, None);
+        (self.registered_offset, self.agreeing_offset) = (None, None);
+        if reference.trust == Trust::Cluster {
+            self.origin = TimeOrigin::Compared;
+        }
         self.adopt(reference);
         (self.compared_at, self.may_stamp, self.resumes_cluster_time) = (now, true, false);
     }

@@ -4,6 +4,7 @@
 //!   clock N      sets the error of the wall clock
 //!   run N        lets time pass
 //!   sleep N      the same, while the monotonic clock stands still
+//!   pause N      the same, while the node stands still
 //!   gain N       both clocks gain this much on the true time
 //!   restart N    restarts the node after this downtime
 //!   missed N     other nodes have run for this part of the downtime
@@ -61,6 +62,11 @@ fn check(script: &str) {
                 tracker.tick(machine.read());
             }
             ("sleep", &[time]) => machine.true_time += time,
+            ("pause", &[time]) => {
+                machine.true_time += time;
+                machine.now += time.unsigned_abs();
+                assert!(tracker.resume(now, machine.read()));
+            }
             ("restart", &[downtime]) => {
                 machine.true_time += downtime;
                 machine.now = 0;
@@ -195,12 +201,12 @@ fn a_controllers_wrong_clock_removes_nothing_on_a_new_broker_and_yields_to_the_c
 #[test]
 fn a_broker_that_agrees_with_a_foreign_controller_removes_nothing_by_a_later_clock() {
     let tie = "median 0 9000; run 1; median 0 9000";
-    check(&format!("foreign; registered 0; {tie}; is 0 0 60"));
+    check(&format!("foreign; alone; registered 0; pause 1; {tie}; is 0 0 60"));
     check(&format!("foreign; alone; registered 0; {tie}; is 0 0 60"));
     check(&format!("alone; upgrade; foreign; registered 0; {tie}; is 0 0 60"));
     check(&format!("median 0 0; restart 3000; foreign; registered 0; {tie}; is -3000 0 60"));
     // A controller that sends its clock is part of the tie.
-    check(&format!("registered 0; {tie}; is 0 9000 9000"));
+    check(&format!("alone; registered 0; {tie}; is 0 9000 9000"));
 }
 
 #[test]
@@ -210,6 +216,9 @@ fn a_broker_that_shares_the_wrong_clock_of_a_foreign_controller_still_disputes()
     );
     let (behind, tie) = ("foreign; registered -9000", "median -9000 0; run 1; median -9000 0");
     check(&format!("median 0 0; clock -9000; restart 600; {behind}; {tie}; is -9000 0 0"));
+    check(&format!(
+        "clock -9000; rebuild; {behind}; {tie}; is -9000 0 0; restart 0; {behind}; {tie}; stamps 0"
+    ));
     // The other broker has the correct clock.
     check(&format!("median 0 0; restart 600; {behind}; {tie}; is -9000 0 0"));
 }
