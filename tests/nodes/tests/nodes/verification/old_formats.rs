@@ -35,6 +35,11 @@ fn write_kafka_log(cluster: &Cluster, node: i32, start: i64) {
     disk::write_atomically(disk, &epochs, b"0\n1\n0 50\n").expect("no fault");
 }
 
+fn write_start_checkpoint(cluster: &Cluster, node: i32, start: i64) {
+    let (path, text) = (Path::new("/data/log-start-offset-checkpoint"), format!("0\n1\nt 0 {start}\n"));
+    disk::write_atomically(cluster.disk(node), path, text.as_bytes()).expect("no fault");
+}
+
 /// Returns a cluster whose brokers 2, 3 and so on are stopped, and have logs from these `starts`.
 async fn migrate(starts: &[i64], (key, limit): (&str, &str)) -> Cluster {
     let cluster_config = "log.initial.task.delay.ms=3600000\nlog.retention.ms=-1\n";
@@ -85,9 +90,7 @@ fn a_damaged_log_start_checkpoint_hides_no_old_messages() {
         run(async move {
             let cluster = migrate(&[25, 25], ("retention.bytes", "1000000")).await;
             for (node, start) in [2, 3].into_iter().zip(starts) {
-                let (path, text) = ("/data/log-start-offset-checkpoint", format!("0\n1\nt 0 {start}\n"));
-                disk::write_atomically(cluster.disk(node), Path::new(path), text.as_bytes())
-                    .expect("no fault");
+                write_start_checkpoint(&cluster, node, start);
             }
             assert_eq!(boot_and_find_start(cluster, &[2, 3]).await, expected, "{starts:?}");
         });
@@ -120,10 +123,32 @@ fn a_consumer_skips_no_old_messages_before_the_start_is_compared() {
         assert_eq!(offset_at(&client, "t", EARLIEST).await, 50);
         cluster.boot(3).await;
         sleep(Duration::from_secs(60)).await;
-        // The damage has moved the leadership.
-        wait_for_isr(&client, "t", "3 [2, 3]").await;
-        assert_eq!(offset_at(&cluster.client(3).await, "t", EARLIEST).await, 25);
-        assert!(cluster.disk(2).exists(&Path::new(LOG).join(format!("{:020}.log", 25))).expect("no fault"));
+        let (node, _) = leader(&client, "t").await;
+        assert_eq!(offset_at(&cluster.client(node).await, "t", EARLIEST).await, 25);
+        for node in [2, 3] {
+            let oldest = Path::new(LOG).join(format!("{:020}.log", 25));
+            assert!(cluster.disk(node).exists(&oldest).expect("no fault"), "{node}");
+        }
+    });
+}
+
+#[test]
+fn a_follower_that_missed_a_deletion_joins_the_isr_only_with_the_leaders_start() {
+    run(async {
+        let mut cluster = migrate(&[50, 50], ("retention.bytes", "1000000")).await;
+        write_start_checkpoint(&cluster, 2, 52);
+        let epochs = Path::new(LOG).join("leader-epoch-checkpoint");
+        disk::write_atomically(cluster.disk(2), &epochs, b"0\n1\n0 52\n").expect("no fault");
+        cluster.boot(2).await;
+        // The attempts to compare the start become rare.
+        sleep(Duration::from_secs(100)).await;
+        cluster.boot(3).await;
+        let client = cluster.client(1).await;
+        wait_for_isr(&client, "t", "2 [2, 3]").await;
+        sleep(Duration::from_secs(1)).await;
+        cluster.stop(2).await;
+        wait_for_isr(&client, "t", "3 [3]").await;
+        assert_eq!(offset_at(&cluster.client(3).await, "t", EARLIEST).await, 52);
     });
 }
 

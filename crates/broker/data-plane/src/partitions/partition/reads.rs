@@ -170,6 +170,10 @@ impl PartitionState {
         let mut effects = Vec::new();
         let mut has_start_changed = false;
         let FetchingFollower { node: from, broker_epoch, eligible, .. } = reader;
+        // It may have missed a DeleteRecords, whose records it would serve as the leader.
+        let awaits_start =
+            log.has_inherited_start() && params.log_start.is_some_and(|it| it < log.start_offset());
+        let eligible = eligible && !awaits_start;
         if updates_position {
             has_start_changed =
                 params.log_start.is_some_and(|start| leader.update_follower_log_start(from, start));
