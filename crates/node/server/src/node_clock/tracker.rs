@@ -18,6 +18,7 @@
 //! Invariant: once it has outrun that clock, its own running time no longer advances the reference in that dispute.
 //! Invariant: a shorter downtime that only the node's own clock shows is recorded until other clocks set the reference.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use model::{Millis, Timestamp};
@@ -296,7 +297,7 @@ impl TimeTracker {
             Some(Median::Tie { later, .. } | Median::Minority(later)) if self.lacks_cluster_time() => {
                 // A stamp cannot wait long for further clocks, and one that is too early loses records.
                 // One that is far too late stops retention in its partition.
-                let limit = self.supported_offset().map_or(i64::MAX, |it| it + DOWNTIME_MAX_MS);
+                let limit = self.supported_offsets().map_or(i64::MAX, |it| *it.end());
                 self.reference.later = later.min(limit).max(self.reference.offset);
                 if has_waited {
                     self.use_own_clock(self.reference.later);
@@ -375,19 +376,19 @@ impl TimeTracker {
             Trust::Cluster => self.reference.offset - earlier > TOLERANCE_MS,
             Trust::Disputed => true,
             Trust::Waiting | Trust::Standalone => {
-                has_waited && !self.supported_offset().is_some_and(|it| agree(it, earlier))
+                has_waited && !self.supported_offsets().is_some_and(|it| agree(*it.start(), earlier))
             }
         }
     }
 
-    /// Returns the node's time if more than its own clock supports it: the cluster's time from before a short downtime, or
-    /// the controller's at the registration. The controller may share a machine, so it only protects from later clocks,
-    /// and not a new broker that has met them at its start.
-    fn supported_offset(&self) -> Option<i64> {
-        let resumed = (self.resumes_cluster_time && !self.lacks_downtime).then_some(self.reference.offset);
-        resumed.or(self
-            .agreeing_offset
-            .filter(|_| self.counts_registration && self.origin != TimeOrigin::WallClock))
+    /// Returns the times that the node may have, if more than its own clock supports them. Later clocks are then ignored.
+    /// Earlier ones are not, and a new broker ignores none, because the controller may share its machine.
+    fn supported_offsets(&self) -> Option<RangeInclusive<i64>> {
+        let counts_registration = self.counts_registration && self.origin != TimeOrigin::WallClock;
+        let registered = self.agreeing_offset.filter(|_| counts_registration).map(|it| it..=it);
+        // After a short downtime, the clock may be behind by a part of it.
+        let (own, has_resumed) = (self.reference.offset, self.resumes_cluster_time && !self.lacks_downtime);
+        registered.or(has_resumed.then_some(own..=own + DOWNTIME_MAX_MS))
     }
 
     /// Extends the validity of the reference, if one of `offsets` agrees with it.

@@ -201,10 +201,10 @@ fn a_controllers_wrong_clock_removes_nothing_on_a_new_broker_and_yields_to_the_c
 #[test]
 fn a_broker_that_agrees_with_a_foreign_controller_removes_nothing_by_a_later_clock() {
     let tie = "median 0 9000; run 1; median 0 9000";
-    check(&format!("foreign; alone; registered 0; pause 1; {tie}; is 0 0 60"));
-    check(&format!("foreign; alone; registered 0; {tie}; is 0 0 60"));
-    check(&format!("alone; upgrade; foreign; registered 0; {tie}; is 0 0 60"));
-    check(&format!("median 0 0; restart 3000; foreign; registered 0; {tie}; is -3000 0 60"));
+    check(&format!("foreign; alone; registered 0; pause 1; {tie}; is 0 0 0"));
+    check(&format!("foreign; alone; registered 0; {tie}; is 0 0 0"));
+    check(&format!("alone; upgrade; foreign; registered 0; {tie}; is 0 0 0"));
+    check(&format!("median 0 0; restart 3000; foreign; registered 0; {tie}; is -3000 0 0"));
     // A controller that sends its clock is part of the tie.
     check(&format!("alone; registered 0; {tie}; is 0 9000 9000"));
 }
