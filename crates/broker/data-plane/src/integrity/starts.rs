@@ -39,11 +39,8 @@ pub(super) async fn resolve_inherited(plane: &Arc<PlaneState>, partition: &Arc<P
         }
         return;
     }
-    let finding =
-        |it: &Option<Offset>| if it.is_some() { PeerFinding::Agrees } else { PeerFinding::Unavailable };
-    let findings: Vec<_> = starts.iter().map(finding).collect();
-    // The doubt stops neither producers nor retention, so it can last until a replica returns.
-    if decide(&findings, false, plane.integrity.queue_gap(partition.key, false)) == Some(false)
+    // One other replica is enough. The doubt stops neither producers nor retention, so it can last until one returns.
+    if (peers.is_empty() || starts.iter().any(Option::is_some))
         && let Some(log) = &mut partition.peek().log
     {
         log.confirm_inherited_start();

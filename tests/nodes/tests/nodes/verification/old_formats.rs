@@ -116,7 +116,7 @@ fn a_consumer_skips_no_old_messages_before_the_start_is_compared() {
         cluster.boot(2).await;
         let client = cluster.client(1).await;
         wait_for_isr(&client, "t", "2 [2]").await;
-        // Longer than any wait for a replica that another one can replace.
+        // Longer than the wait at a gap in a compacted log.
         sleep(Duration::from_secs(400)).await;
         let (client, (_, id)) = (cluster.client(2).await, leader(&client, "t").await);
         assert_eq!(fetch(&client, id, 30, 0).await, "KAFKA_STORAGE_ERRORhw=-1");
