@@ -108,7 +108,8 @@ fn decode(bytes: &[u8]) -> Option<SavedTime> {
     let origin = match fields.next()? {
         "0" => TimeOrigin::WallClock,
         "1" => TimeOrigin::Files,
-        _ => TimeOrigin::Compared,
+        "2" => TimeOrigin::Compared,
+        _ => TimeOrigin::Registration,
     };
     let lag_ms = fields.next()?.parse().ok()?;
     let jump = decode_jumps(fields.next()?).pop()?;

@@ -48,8 +48,10 @@ pub(super) enum TimeOrigin {
     WallClock = 0,
     /// The modification times of its files, as after an upgrade or a migration.
     Files = 1,
-    /// A comparison with the cluster's time, or with that of its registration.
+    /// A comparison with the cluster's time, or of those files with the time of its registration.
     Compared = 2,
+    /// A new broker's comparison with the time of its registration. Both clocks may be those of one machine.
+    Registration = 3,
 }
 
 /// The state that outlasts a restart.
@@ -365,6 +367,11 @@ impl TimeTracker {
         is_accepted
     }
 
+    /// Whether the node began without files, and has not had the cluster's time since.
+    fn is_new(&self) -> bool {
+        matches!(self.origin, TimeOrigin::WallClock | TimeOrigin::Registration)
+    }
+
     fn lacks_cluster_time(&self) -> bool {
         matches!(self.reference.trust, Trust::Waiting | Trust::Standalone)
     }
@@ -384,8 +391,8 @@ impl TimeTracker {
     /// Returns the times that the node may have, if more than its own clock supports them. Later clocks are then ignored.
     /// Earlier ones are not, and a new broker ignores none, because the controller may share its machine.
     fn supported_offsets(&self) -> Option<RangeInclusive<i64>> {
-        let counts_registration = self.counts_registration && self.origin != TimeOrigin::WallClock;
-        let registered = self.agreeing_offset.filter(|_| counts_registration).map(|it| it..=it);
+        let registered =
+            self.agreeing_offset.filter(|_| self.counts_registration && !self.is_new()).map(|it| it..=it);
         // After a short downtime, the clock may be behind by a part of it.
         let (own, has_resumed) = (self.reference.offset, self.resumes_cluster_time && !self.lacks_downtime);
         registered.or(has_resumed.then_some(own..=own + DOWNTIME_MAX_MS))
@@ -422,13 +429,13 @@ impl TimeTracker {
             TimeOrigin::WallClock => !agree(own, registered),
             // A later time sets timestamps, so one controller's clock would stop retention on all upgraded brokers.
             TimeOrigin::Files => is_earlier,
-            TimeOrigin::Compared => false,
+            TimeOrigin::Compared | TimeOrigin::Registration => false,
         };
         if is_contradicted {
             (self.reference, self.lacks_downtime) = (Reference::new(Trust::Standalone, registered), true);
             self.accept_downtime(self.last_tick);
         }
-        self.origin = TimeOrigin::Compared;
+        self.origin = if self.is_new() { TimeOrigin::Registration } else { TimeOrigin::Compared };
     }
 
     fn follow_cluster(&mut self, reference: Reference, now: Millis) {

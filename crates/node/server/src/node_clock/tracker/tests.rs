@@ -201,12 +201,12 @@ fn a_controllers_wrong_clock_removes_nothing_on_a_new_broker_and_yields_to_the_c
 #[test]
 fn a_broker_that_agrees_with_a_foreign_controller_removes_nothing_by_a_later_clock() {
     let tie = "median 0 9000; run 1; median 0 9000";
-    check(&format!("foreign; alone; registered 0; pause 1; {tie}; is 0 0 0"));
-    check(&format!("foreign; alone; registered 0; {tie}; is 0 0 0"));
+    check(&format!("alone; upgrade; foreign; alone; registered 0; pause 1; {tie}; is 0 0 0"));
+    check(&format!("alone; upgrade; foreign; alone; registered 0; {tie}; is 0 0 0"));
     check(&format!("alone; upgrade; foreign; registered 0; {tie}; is 0 0 0"));
     check(&format!("median 0 0; restart 3000; foreign; registered 0; {tie}; is -3000 0 0"));
     // A controller that sends its clock is part of the tie.
-    check(&format!("alone; registered 0; {tie}; is 0 9000 9000"));
+    check(&format!("alone; upgrade; registered 0; {tie}; is 0 9000 9000"));
 }
 
 #[test]
@@ -219,6 +219,7 @@ fn a_broker_that_shares_the_wrong_clock_of_a_foreign_controller_still_disputes()
     check(&format!(
         "clock -9000; rebuild; {behind}; {tie}; is -9000 0 0; restart 0; {behind}; {tie}; stamps 0"
     ));
+    check(&format!("clock -9000; rebuild; {behind}; alone; restart 0; {behind}; alone; {tie}; stamps 0"));
     // The other broker has the correct clock.
     check(&format!("median 0 0; restart 600; {behind}; {tie}; is -9000 0 0"));
 }
