@@ -49,7 +49,7 @@ pub(super) enum PeerFinding {
 pub(super) struct GapPeer<'a> {
     pub plane: &'a PlaneState,
     pub partition: &'a Arc<Partition>,
-    node: NodeId,
+    pub node: NodeId,
 }
 
 /// Whether `gap` is known damage, or another replica shows that it is. `None` if that is undecided.

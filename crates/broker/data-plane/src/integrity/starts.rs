@@ -19,6 +19,9 @@ use crate::partitions::integrity::WHOLE_LOG;
 use crate::partitions::partition::Partition;
 use crate::partitions::plane::PlaneState;
 
+/// The wait for a running replica that cannot be read. Kafka and release 0.4 deny the read without the Read permission.
+const UNREADABLE_WAIT: Duration = Duration::from_secs(15);
+
 /// Confirms an inherited start, or lowers it to that of a replica with messages of format 0 or 1 that retention keeps.
 pub(super) async fn resolve_inherited(plane: &Arc<PlaneState>, partition: &Arc<Partition>) {
     let start = partition.peek().log.as_ref().filter(|it| it.has_inherited_start()).map(Log::start_offset);
@@ -39,8 +42,11 @@ pub(super) async fn resolve_inherited(plane: &Arc<PlaneState>, partition: &Arc<P
         }
         return;
     }
-    // One other replica is enough. The doubt stops neither producers nor retention, so it can last until one returns.
-    if (peers.is_empty() || starts.iter().any(Option::is_some))
+    let image = &plane.options.published.get().image;
+    let is_any_running = peers.iter().any(|peer| image.broker(peer.node).is_some_and(|it| !it.fenced));
+    let has_waited = plane.integrity.queue_gap(partition.key, false) >= UNREADABLE_WAIT;
+    // One other replica is enough. While none runs, the doubt keeps no follower out of the ISR, so it can last.
+    if (peers.is_empty() || starts.iter().any(Option::is_some) || (is_any_running && has_waited))
         && let Some(log) = &mut partition.peek().log
     {
         log.confirm_inherited_start();
