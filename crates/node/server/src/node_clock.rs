@@ -102,7 +102,7 @@ impl NodeClock {
         self.update(|state, reading| ExchangeClocks {
             node_id: self.node.get(),
             time: reading.wall.get(),
-            kept_time: state.tracker.kept_offset().map_or(-1, |it| time_at(it, reading.now).get()),
+            kept_time: state.tracker.expected_offset(reading).map_or(-1, |it| time_at(it, reading.now).get()),
             sent_at: time_at(receiver_lead_ms, reading.now).get(),
             uptime_ms: state.tracker.uptime_ms(reading.now),
             is_disputed: state.tracker.is_disputed(),
@@ -278,7 +278,7 @@ impl State {
     fn own_sample(&self, reading: Reading) -> Sample {
         Sample {
             offset: reading.offset(),
-            kept: self.tracker.kept_offset(),
+            kept: self.tracker.expected_offset(reading),
             is_disputed: self.tracker.is_disputed(),
         }
     }

@@ -18,7 +18,7 @@ const SAMPLES_MAX: usize = 4_096;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
     pub(super) offset: i64,
-    /// The cluster's time that its node last received. A clock that has jumped differs from it.
+    /// The time that its node last received from other nodes. A clock that has jumped differs from it.
     pub(super) kept: Option<i64>,
     /// Whether its node is in a dispute. Only a majority ends one, so that a restart cannot.
     pub(super) is_disputed: bool,

@@ -94,8 +94,8 @@ pub(super) struct TimeTracker {
     origin: TimeOrigin,
     /// The offset of the controller's clock at this broker's registration, until the node has chosen its reference.
     registered_offset: Option<i64>,
-    /// That offset, if the wall clock agreed with it and had not gone back, until other clocks set the reference.
-    agreeing_offset: Option<i64>,
+    /// That offset, unless it was before the saved time, until other clocks set the reference.
+    controller_offset: Option<i64>,
     /// Whether the controller sends no clock of its own. Otherwise its time at the registration would count twice.
     counts_registration: bool,
     /// The offset of the wall clock while it is behind a reference that no other clocks confirm.
@@ -142,7 +142,7 @@ impl TimeTracker {
             accounted_offset: saved.is_some().then_some(offset),
             origin: saved.as_ref().map_or(TimeOrigin::WallClock, |it| it.origin),
             registered_offset: None,
-            agreeing_offset: None,
+            controller_offset: None,
             counts_registration: false,
             lagging_offset: None,
             dispute_start: None,
@@ -172,8 +172,8 @@ impl TimeTracker {
     pub(super) fn resume(&mut self, paused_at: Millis, reading: Reading) -> bool {
         let Some(saved) = self.saved(paused_at) else { return false };
         // The broker does not register again. A jump ahead would not make it the earlier clock of a tie.
-        let Self { agreeing_offset, counts_registration, .. } = *self;
-        *self = Self { agreeing_offset, counts_registration, ..Self::new(reading, Some(saved)) };
+        let Self { controller_offset, counts_registration, .. } = *self;
+        *self = Self { controller_offset, counts_registration, ..Self::new(reading, Some(saved)) };
         self.allow_stamps();
         true
     }
@@ -195,6 +195,14 @@ impl TimeTracker {
     /// Returns the offset of the reference, if that came from the cluster.
     pub(super) fn kept_offset(&self) -> Option<i64> {
         (self.reference.trust == Trust::Cluster).then_some(self.reference.offset)
+    }
+
+    /// Returns the offset that another node's clock can confirm: the cluster's time, or else the controller's if this node's
+    /// clock has jumped beyond it. The latter never agrees with this clock, so one machine cannot confirm itself.
+    pub(super) fn expected_offset(&self, reading: Reading) -> Option<i64> {
+        let has_jumped =
+            |registered: &i64| reading.offset() - self.reference.offset.max(*registered) > TOLERANCE_MS;
+        self.kept_offset().or(self.counted_registration().filter(has_jumped))
     }
 
     pub(super) fn is_disputed(&self) -> bool {
@@ -316,9 +324,8 @@ impl TimeTracker {
     pub(super) fn observe_registration(&mut self, time: Timestamp, reading: Reading) {
         self.tick(reading);
         self.registered_offset = self.lacks_cluster_time().then(|| offset_of(time, reading.now));
-        let has_gone_back = self.reference.offset - reading.offset() > TOLERANCE_MS;
-        self.agreeing_offset =
-            self.registered_offset.filter(|it| agree(*it, reading.offset()) && !has_gone_back);
+        self.controller_offset =
+            self.registered_offset.filter(|it| self.reference.offset - it <= TOLERANCE_MS);
         if self.reference.trust == Trust::Standalone {
             self.use_own_clock(self.reference.later);
         }
@@ -367,6 +374,11 @@ impl TimeTracker {
         is_accepted
     }
 
+    /// Returns the controller's clock at the registration, if it can count beside this broker's own.
+    fn counted_registration(&self) -> Option<i64> {
+        self.controller_offset.filter(|_| self.counts_registration && !self.is_new())
+    }
+
     /// Whether the node began without files, and has not had the cluster's time since.
     fn is_new(&self) -> bool {
         matches!(self.origin, TimeOrigin::WallClock | TimeOrigin::Registration)
@@ -389,10 +401,10 @@ impl TimeTracker {
     }
 
     /// Returns the times that the node may have, if more than its own clock supports them. Later clocks are then ignored.
-    /// Earlier ones are not, and a new broker ignores none, because the controller may share its machine.
+    /// Earlier ones are not, because the controller may share its machine.
     fn supported_offsets(&self) -> Option<RangeInclusive<i64>> {
         let registered =
-            self.agreeing_offset.filter(|_| self.counts_registration && !self.is_new()).map(|it| it..=it);
+            self.counted_registration().filter(|it| agree(*it, self.last_tick.offset())).map(|it| it..=it);
         // After a short downtime, the clock may be behind by a part of it.
         let (own, has_resumed) = (self.reference.offset, self.resumes_cluster_time && !self.lacks_downtime);
         registered.or(has_resumed.then_some(own..=own + DOWNTIME_MAX_MS))
@@ -444,7 +456,7 @@ impl TimeTracker {
         let size_ms = if gap_ms > DOWNTIME_MAX_MS { gap_ms.max(correction_ms) } else { correction_ms };
         self.steps.record(Jump { size_ms, age: Duration::ZERO }, now);
         (self.downtimes, self.lagging_offset) = (ClockSteps::default(), None);
-        (self.registered_offset, self.agreeing_offset) = (None, None);
+        (self.registered_offset, self.controller_offset) = (None, None);
         if reference.trust == Trust::Cluster {
             self.origin = TimeOrigin::Compared;
         }

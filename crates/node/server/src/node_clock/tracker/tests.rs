@@ -17,6 +17,7 @@
 //!   alone        there are no other clocks
 //!   is C P S     expects the errors of the confirmed time, the presumed time and the stamp
 //!   stamps S     expects the error of the stamp
+//!   expects N    expects the error of the time that it sends beside its clock, or none
 //!   skips R N    expects that this much time does not count toward a retention of R
 //!   delays R N   expects that an unconfirmed downtime delays a retention of R by this much
 //!   waits        expects that nothing expires
@@ -92,6 +93,10 @@ fn check(script: &str) {
                 assert_eq!(numbers, times.map(|it| it.get() - machine.true_time), "step {index}");
             }
             ("stamps", &[error]) => assert_eq!(agreed.stamp.get() - machine.true_time, error),
+            ("expects", errors) => {
+                let expected = tracker.expected_offset(machine.read()).map(|it| it - offset);
+                assert_eq!(expected.as_slice(), errors, "step {index}");
+            }
             ("skips", &[retention, skipped]) => {
                 let retention = Duration::from_millis(retention.unsigned_abs());
                 assert_eq!(tracker.skipped_ms(retention, machine.read()), skipped, "step {index}");
@@ -222,6 +227,19 @@ fn a_broker_that_shares_the_wrong_clock_of_a_foreign_controller_still_disputes()
     check(&format!("clock -9000; rebuild; {behind}; alone; restart 0; {behind}; alone; {tie}; stamps 0"));
     // The other broker has the correct clock.
     check(&format!("median 0 0; restart 600; {behind}; {tie}; is -9000 0 0"));
+}
+
+#[test]
+fn only_a_broker_whose_clock_has_jumped_ahead_sends_the_time_of_a_foreign_controller() {
+    check("alone; clock 9000; upgrade; foreign; registered 0; expects 0; alone; expects 0");
+    check("alone; upgrade; foreign; registered 0; alone; expects; clock 9000; expects 0");
+    // The controller sends its own clock, or is the one that is wrong, or shares this clock.
+    check("alone; clock 9000; upgrade; registered 0; expects");
+    check("median 0 0; restart 5; foreign; registered -9000; expects");
+    check("median 0 0; restart 600; foreign; registered -9000; expects");
+    check("median 0 0; restart 30; foreign; registered -20; expects");
+    check("median 0 0; clock 9000; restart 5; foreign; registered 9000; expects");
+    check("rebuild; foreign; registered -9000; alone; expects");
 }
 
 #[test]
