@@ -8,7 +8,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use log::Log;
 use model::Offset;
 use private_rpc::operations::{RepairRange, RepairSourceRead};
@@ -26,12 +28,19 @@ const UNREADABLE_WAIT: Duration = Duration::from_secs(15);
 pub(super) async fn resolve_inherited(plane: &Arc<PlaneState>, partition: &Arc<Partition>) {
     let start = partition.peek().log.as_ref().filter(|it| it.has_inherited_start()).map(Log::start_offset);
     let Some((start, peers)) = start.and_then(|it| Some((it, peers(plane, partition)?))) else { return };
-    let mut queries = Vec::new();
+    let mut queries = FuturesUnordered::new();
     for peer in &peers {
         queries.push(Box::pin(start_of_old_messages(peer, start)));
     }
-    let starts = join_all(queries).await;
-    if let Some(lowest) = starts.iter().flatten().copied().min().filter(|it| *it < start) {
+    // One other replica is enough, so an unresponsive one does not delay every log.
+    let mut other_start = None;
+    while other_start.is_none()
+        && let Some(result) = queries.next().await
+    {
+        other_start = result;
+    }
+    drop(queries);
+    if let Some(lowest) = other_start.filter(|it| *it < start) {
         tracing::warn!(
             partition = %partition.name, from = %lowest, end = %start,
             "another replica has unexpired messages before the log start offset; lowering it"
@@ -45,8 +54,8 @@ pub(super) async fn resolve_inherited(plane: &Arc<PlaneState>, partition: &Arc<P
     let image = &plane.options.published.get().image;
     let is_any_running = peers.iter().any(|peer| image.broker(peer.node).is_some_and(|it| !it.fenced));
     let has_waited = plane.integrity.queue_gap(partition.key, false) >= UNREADABLE_WAIT;
-    // One other replica is enough. While none runs, the doubt keeps no follower out of the ISR, so it can last.
-    if (peers.is_empty() || starts.iter().any(Option::is_some) || (is_any_running && has_waited))
+    // While no other replica runs, the doubt keeps no follower out of the ISR, so it can last.
+    if (peers.is_empty() || other_start.is_some() || (is_any_running && has_waited))
         && let Some(log) = &mut partition.peek().log
     {
         log.confirm_inherited_start();
