@@ -185,8 +185,7 @@ impl Log {
 
     /// Fails if the oldest segments are missing, and another replica may have them.
     pub fn check_start_decided(&self) -> Result<(), LogError> {
-        let is_undecided = self.manifest.is_start_undecided && self.lacks_oldest_segments();
-        if is_undecided { Err(self.gap_error(self.start_offset)) } else { Ok(()) }
+        if self.lacks_oldest_segments() { self.check_start_confirmed() } else { Ok(()) }
     }
 
     /// Returns the listed offsets that the files contradicted at startup. The caller must have them verified.

@@ -44,11 +44,7 @@ impl Log {
         self.prepare_write()?;
         self.abandon_swap()?;
         self.confirm_inherited_start();
-        self.start_offset = start.max(self.segments[0].base_offset);
-        // A cleaner pass in progress does not know these records, and the next one must read them.
-        self.truncations += 1;
-        self.first_dirty_max = self.first_dirty_max.min(self.start_offset);
-        self.manifest.is_dirty |= self.manifest.contents.deleted_end.take().is_some();
+        self.lower_start_within_segments(start);
         self.set_unexplained_start(start);
         (self.manifest.is_start_unrecorded, self.manifest.is_start_undecided) = (true, true);
         self.check_segments();

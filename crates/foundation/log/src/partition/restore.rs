@@ -43,16 +43,21 @@ impl Log {
         let segments =
             bases.into_iter().map(|base| self.load_segment(base)).collect::<Result<Vec<_>, _>>()?;
         self.segments.splice(..0, segments);
-        self.start_offset = start.max(self.segments[0].base_offset);
-        self.manifest.is_dirty |= self.manifest.contents.deleted_end.take().is_some();
+        self.lower_start_within_segments(start);
         self.manifest.is_dirty |= self.manifest.contents.start.take().is_some();
-        // A cleaner pass in progress does not know the restored records, and the next one must read them.
-        self.truncations += 1;
-        self.first_dirty_max = self.first_dirty_max.min(self.start_offset);
         self.rebuild_epochs(None)?;
         self.check_segments();
         self.write_epochs()?;
         self.restore_unknown_transactions()
+    }
+
+    /// Lowers the log start offset towards `start`, as far as the segments have the records.
+    pub(super) fn lower_start_within_segments(&mut self, start: Offset) {
+        self.start_offset = start.max(self.segments[0].base_offset);
+        self.manifest.is_dirty |= self.manifest.contents.deleted_end.take().is_some();
+        // A cleaner pass in progress does not know these records, and the next one must read them.
+        self.truncations += 1;
+        self.first_dirty_max = self.first_dirty_max.min(self.start_offset);
     }
 
     /// Reads the whole log only if a segment lacks its producer snapshot or its transaction index. Otherwise the log has
