@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cluster_link::{BrokerState, ControllerLink, PublishedMetadata};
+use cluster_link::{BrokerConnections, BrokerState, ControllerLink, PublishedMetadata};
 use config::NodeConfig;
 use model::{ClusterId, NodeId};
 use net::{Blocking, Clock, Faults, Network, NetworkThreads};
@@ -41,6 +41,14 @@ pub struct DataPlaneOptions {
     pub was_clean: bool,
     /// Whether the machine may have lost power since the last run.
     pub lost_power: bool,
+}
+
+impl DataPlaneOptions {
+    /// Returns an empty pool of connections to the other brokers. Its client ID ends with `purpose`.
+    pub(crate) fn broker_connections(&self, purpose: &str) -> BrokerConnections {
+        let client_id = format!("kastle-{}-{purpose}", self.node);
+        BrokerConnections::new(self.network.clone(), self.config.inter_broker_listener.clone(), client_id)
+    }
 }
 
 /// An error in opening the data plane.

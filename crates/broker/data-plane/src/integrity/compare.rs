@@ -27,9 +27,7 @@ const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
 
 /// Returns a pool without connections.
 pub(super) fn connections(plane: &PlaneState) -> BrokerConnections {
-    let options = &plane.options;
-    let client_id = format!("kastle-{}-compares-replicas", options.node);
-    BrokerConnections::new(options.network.clone(), options.config.inter_broker_listener.clone(), client_id)
+    plane.options.broker_connections("compares-replicas")
 }
 
 /// Compares a replica with the one from which it is known to differ, or else with its leader, and records the result.

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_link::BrokerConnections;
 use config::uniform::compression_settings;
 use config::{Layers, Overrides};
 use futures_util::future::join_all;
@@ -113,13 +112,7 @@ impl DescribedBrokers {
 
 /// Returns `None` if the broker is unreachable.
 async fn describe(plane: &PlaneState, image: &Image, node: NodeId) -> Option<Result<Overrides, ErrorCode>> {
-    let options = &plane.options;
-    let (listener, client_id) =
-        (options.config.inter_broker_listener.clone(), format!("kastle-{}-settings", options.node));
-    let connection = BrokerConnections::new(options.network.clone(), listener, client_id)
-        .connection(image, node)
-        .await
-        .ok()?;
+    let connection = plane.options.broker_connections("settings").connection(image, node).await.ok()?;
     let keys = compression_settings().map(|it| text(it.key));
     let resource = DescribeConfigsResource::default()
         .with_resource_type(ResourceKind::BROKER.0)

@@ -123,11 +123,7 @@ impl PlaneState {
             tracer: Arc::new(BatchTracer::new(sampling_ratio)),
             txn_hooks: TxnHooks::new(Arc::new(TxnCoordinatorClient::new(&options))),
             schema_validator: OnceLock::new(),
-            gap_connections: BrokerConnections::new(
-                options.network.clone(),
-                options.config.inter_broker_listener.clone(),
-                format!("kastle-{}-gaps", options.node),
-            ),
+            gap_connections: options.broker_connections("gaps"),
             deletion_gate: DeletionGate::open(
                 dirs.disk.as_ref(),
                 dirs.all.iter().map(|(dir, _)| dir.clone()),

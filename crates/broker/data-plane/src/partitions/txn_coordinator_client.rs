@@ -55,9 +55,7 @@ impl TxnVerifier for TxnCoordinatorClient {
 impl TxnCoordinatorClient {
     /// Creates a client without connecting.
     pub fn new(options: &DataPlaneOptions) -> Self {
-        let client_id = format!("kastle-{}-verifies-transactions", options.node);
-        let listener = options.config.inter_broker_listener.clone();
-        let peers = Arc::new(BrokerConnections::new(options.network.clone(), listener, client_id));
+        let peers = Arc::new(options.broker_connections("verifies-transactions"));
         Self { node: options.node, published: options.published.clone(), peers }
     }
 

@@ -60,9 +60,7 @@ struct RemoteReader {
 }
 
 pub fn connections(plane: &PlaneState) -> BrokerConnections {
-    let options = &plane.options;
-    let client_id = format!("kastle-{}-repairs", options.node);
-    BrokerConnections::new(options.network.clone(), options.config.inter_broker_listener.clone(), client_id)
+    plane.options.broker_connections("repairs")
 }
 
 impl Sources {

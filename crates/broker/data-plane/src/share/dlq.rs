@@ -64,18 +64,13 @@ pub struct DlqWriter {
 impl DlqWriter {
     /// Creates the writer of this broker.
     pub fn new(options: &DataPlaneOptions) -> Self {
-        let (network, listener) = (options.network.clone(), options.config.inter_broker_listener.clone());
         Self {
             node: options.node,
             config: options.config.clone(),
             published: options.published.clone(),
             controllers: options.controllers.with_own_connection(),
             clock: options.clock.clone(),
-            peers: BrokerConnections::new(
-                network,
-                listener,
-                format!("kastle-{}-brings-dead-letters", options.node),
-            ),
+            peers: options.broker_connections("brings-dead-letters"),
         }
     }
 
