@@ -48,9 +48,11 @@ impl<'a> BrokerExchange<'a> {
             return clock.stop_waiting();
         }
         clock.count_registration();
-        let Some(peers) = registered_brokers(context, &versioned.image) else { return };
+        if !has_own_registration(context, &versioned.image) {
+            return;
+        }
         let has_other_clock = if collector.is_some_and(|it| it.id == context.node) {
-            clock.compare_samples(&peers);
+            clock.compare_samples(&other_participants(&versioned.image, context.node));
             true
         } else if let Some(remote) = &mut self.remote {
             remote.exchange(clock).await.is_ok()
@@ -86,9 +88,16 @@ impl<'a> BrokerExchange<'a> {
 /// Returns the other registered brokers that exchange clocks, fenced or not. Returns `None` unless `image` has this
 /// process's registration, because incomplete metadata would make a few brokers look like a majority.
 pub(crate) fn registered_brokers(context: &NodeContext, image: &Image) -> Option<BTreeSet<NodeId>> {
-    let epoch = context.broker.as_ref()?.registration.get().epoch?;
-    image.broker(context.node).filter(|it| it.epoch == epoch)?;
-    Some(participants(image).map(|it| it.id).filter(|id| *id != context.node).collect())
+    has_own_registration(context, image).then(|| other_participants(image, context.node))
+}
+
+fn has_own_registration(context: &NodeContext, image: &Image) -> bool {
+    let epoch = context.broker.as_ref().and_then(|it| it.registration.get().epoch);
+    image.broker(context.node).is_some_and(|it| Some(it.epoch) == epoch)
+}
+
+fn other_participants(image: &Image, node: NodeId) -> BTreeSet<NodeId> {
+    participants(image).map(|it| it.id).filter(|id| *id != node).collect()
 }
 
 /// Returns the collector, if a participant other than `node` runs. A fenced broker may not serve its listeners yet.
