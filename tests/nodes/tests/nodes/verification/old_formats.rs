@@ -43,8 +43,9 @@ fn write_start_checkpoint(cluster: &Cluster, node: i32, start: i64) {
 /// Returns a cluster whose brokers 2, 3 and so on are stopped, and have logs from these `starts`.
 async fn migrate(starts: &[i64], (key, limit): (&str, &str)) -> Cluster {
     let cluster_config = "log.initial.task.delay.ms=3600000\nlog.retention.ms=-1\n";
-    let mut cluster = Cluster::start_configured(1, 3, cluster_config).await;
-    let nodes = &[2, 3][..starts.len()];
+    let nodes = &[2, 3, 4][..starts.len()];
+    let size = nodes.iter().copied().fold(3, i32::max);
+    let mut cluster = Cluster::start_configured(1, size, cluster_config).await;
     create_on(&cluster.client(2).await, "t", nodes, &[(key, limit)]).await;
     wait_for_isr(&cluster.client(2).await, "t", &format!("2 {nodes:?}")).await;
     for (node, start) in nodes.iter().zip(starts).rev() {
@@ -132,14 +133,49 @@ fn a_consumer_skips_no_old_messages_before_the_start_is_compared() {
     });
 }
 
+/// Returns a cluster in which only broker 2 runs, and the other replicas have missed a deletion up to offset 52.
+async fn migrate_after_deletion(replicas: usize) -> Cluster {
+    let mut cluster = migrate(&vec![50; replicas], ("retention.bytes", "1000000")).await;
+    write_start_checkpoint(&cluster, 2, 52);
+    let epochs = Path::new(LOG).join("leader-epoch-checkpoint");
+    disk::write_atomically(cluster.disk(2), &epochs, b"0\n1\n0 52\n").expect("no fault");
+    cluster.boot(2).await;
+    cluster
+}
+
+#[test]
+fn a_follower_joins_the_isr_although_the_leader_cannot_read_its_start() {
+    run(async {
+        let mut cluster = migrate_after_deletion(2).await;
+        sleep(Duration::from_secs(100)).await;
+        cluster.extra = format!("{}advertised.listeners=PLAINTEXT://n3:9\n", cluster.extra).leak();
+        cluster.boot(3).await;
+        sleep(Duration::from_secs(30)).await;
+        wait_for_isr(&cluster.client(1).await, "t", "2 [2, 3]").await;
+    });
+}
+
+#[test]
+fn an_unresponsive_replica_does_not_keep_another_out_of_the_isr() {
+    run(async {
+        let mut cluster = migrate_after_deletion(3).await;
+        sleep(Duration::from_secs(100)).await;
+        for node in [3, 4] {
+            cluster.network.partition("n2", &cluster.host(node));
+            cluster.boot(node).await;
+            cluster.ready(node).await;
+        }
+        cluster.network.heal_partition("n2", "n4");
+        // Shorter than the timeout of a query.
+        sleep(Duration::from_secs(5)).await;
+        assert_eq!(leader_and_isr(&cluster.client(1).await, "t").await, "2 [2, 4]");
+    });
+}
+
 #[test]
 fn a_follower_that_missed_a_deletion_joins_the_isr_only_with_the_leaders_start() {
     run(async {
-        let mut cluster = migrate(&[50, 50], ("retention.bytes", "1000000")).await;
-        write_start_checkpoint(&cluster, 2, 52);
-        let epochs = Path::new(LOG).join("leader-epoch-checkpoint");
-        disk::write_atomically(cluster.disk(2), &epochs, b"0\n1\n0 52\n").expect("no fault");
-        cluster.boot(2).await;
+        let mut cluster = migrate_after_deletion(2).await;
         // The attempts to compare the start become rare.
         sleep(Duration::from_secs(100)).await;
         cluster.boot(3).await;
