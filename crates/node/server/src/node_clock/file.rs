@@ -13,6 +13,7 @@ use std::time::Duration;
 use config::NodeConfig;
 use disk::{Disk, OpenMode, read_file};
 use log::checkpoint::PER_LOG_CHECKPOINTS;
+use log::dirs::log_dir::DirName;
 use log::dirs::{CLOCK_FILE, MARKER_FILES};
 use model::Timestamp;
 
@@ -33,7 +34,8 @@ pub(crate) fn load(disk: &dyn Disk, config: &NodeConfig, wall: Timestamp) -> Opt
             time: if is_close { written.min(wall) } else { written },
             uptime_ms: 0,
             may_be_behind: is_close,
-            origin: TimeOrigin::Files,
+            // A new broker fetches the metadata log even if it cannot register.
+            origin: if has_logs(disk, config) { TimeOrigin::Files } else { TimeOrigin::WallClock },
             lag_ms: 0,
             jump: Jump::default(),
             steps: Vec::new(),
@@ -65,6 +67,11 @@ fn last_write(disk: &dyn Disk, config: &NodeConfig) -> Option<Timestamp> {
     let latest = markers.filter_map(|path| disk.modified(&path).ok()).fold(data, Timestamp::max);
     // A disk without modification times returns the maximum.
     (latest.get() < i64::MAX).then_some(latest)
+}
+
+fn has_logs(disk: &dyn Disk, config: &NodeConfig) -> bool {
+    let mut entries = config.log_dirs.iter().flat_map(|dir| disk.list(dir).unwrap_or_default());
+    entries.any(|it| matches!(DirName::parse(&it.name), DirName::Current(_)))
 }
 
 /// Returns `None` if the file is missing or invalid.
@@ -109,7 +116,7 @@ fn decode(bytes: &[u8]) -> Option<SavedTime> {
         "0" => TimeOrigin::WallClock,
         "1" => TimeOrigin::Files,
         "2" => TimeOrigin::Compared,
-        _ => TimeOrigin::Registration,
+        _ => TimeOrigin::Unconfirmed,
     };
     let lag_ms = fields.next()?.parse().ok()?;
     let jump = decode_jumps(fields.next()?).pop()?;
@@ -128,8 +135,31 @@ fn decode_jumps(field: &str) -> Vec<Jump> {
 
 #[cfg(test)]
 mod tests {
+    use config::Properties;
+    use disk::MemDisk;
+
     use super::*;
     use crate::node_clock::steps::{DOWNTIMES_MAX, STEPS_MAX};
+
+    #[test]
+    fn a_broker_with_only_a_metadata_log_is_still_new() {
+        let text = b"process.roles=broker\nnode.id=1\nlog.dirs=/data\nlisteners=PLAINTEXT://n1:9092\n\
+            controller.listener.names=CONTROLLER\ncontroller.quorum.voters=2@n2:9093\n\
+            listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT\n";
+        let properties = Properties::parse("test.properties", text).expect("well-formed");
+        let config = NodeConfig::from_properties(&properties).unwrap_or_else(|error| panic!("{error}"));
+        let written = Timestamp::new(1_700_000_000_000);
+        for (other_dir, origin) in [("lost+found", TimeOrigin::WallClock), ("t-0", TimeOrigin::Files)] {
+            let (disk, metadata_log) = (MemDisk::new(), quorum::format::log_dir(Path::new("/data")));
+            for dir in [&metadata_log, &Path::new("/data").join(other_dir)] {
+                disk.create_dir_all(dir).expect("no fault");
+            }
+            let path = metadata_log.join("00000000000000000000.log");
+            let segment = disk.open(&path, OpenMode::ReadWrite).expect("no fault");
+            segment.write_at(b"batch", 0).and_then(|()| segment.set_modified(written)).expect("no fault");
+            assert_eq!(load(&disk, &config, written).map(|it| (it.time, it.origin)), Some((written, origin)));
+        }
+    }
 
     #[test]
     fn only_an_intact_line_is_read() {

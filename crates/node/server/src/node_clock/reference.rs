@@ -7,7 +7,7 @@ use model::{AgreedTime, Millis, Timestamp};
 pub(crate) const TOLERANCE_MS: i64 = AgreedTime::TOLERANCE_MS;
 /// The limit for times from outside, over 30,000 years, so that no arithmetic on offsets overflows.
 const TIME_MAX: i64 = 1 << 50;
-const TRUST_BITS: u32 = 2;
+const TRUST_BITS: u32 = 3;
 
 /// Both clocks of a machine at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -27,6 +27,9 @@ pub(super) enum Trust {
     Disputed = 2,
     /// The reference is the cluster's time.
     Cluster = 3,
+    /// A dispute in which a controller that exchanges no clocks agrees with the earlier one. They may be on one machine, so
+    /// the later clock still sets timestamps, but it removes nothing.
+    EarlierSupported = 4,
 }
 
 /// The time that a node expects its wall clock to show.
@@ -44,6 +47,12 @@ impl Reading {
     }
 }
 
+impl Trust {
+    pub(super) fn is_dispute(self) -> bool {
+        matches!(self, Self::Disputed | Self::EarlierSupported)
+    }
+}
+
 impl Reference {
     pub(super) fn new(trust: Trust, offset: i64) -> Self {
         Self { trust, offset, later: offset }
@@ -57,6 +66,7 @@ impl Reference {
         match self.trust {
             Trust::Waiting => AgreedTime { stamp, ..AgreedTime::exact(Timestamp::new(0)) },
             Trust::Disputed => AgreedTime { confirmed, presumed: stamp, stamp },
+            Trust::EarlierSupported => AgreedTime { confirmed, presumed: confirmed, stamp },
             _ if agree(self.offset, reading.offset()) => AgreedTime { confirmed, presumed: confirmed, stamp },
             Trust::Cluster => AgreedTime { confirmed, presumed: expected, stamp: expected },
             Trust::Standalone => AgreedTime { confirmed, presumed: wall, stamp },
@@ -73,7 +83,8 @@ impl Reference {
             0 => Trust::Waiting,
             1 => Trust::Standalone,
             2 => Trust::Disputed,
-            _ => Trust::Cluster,
+            3 => Trust::Cluster,
+            _ => Trust::EarlierSupported,
         };
         Self { trust, offset: first >> TRUST_BITS, later }
     }
@@ -98,7 +109,9 @@ mod tests {
 
     #[test]
     fn a_reference_survives_packing() {
-        for trust in [Trust::Waiting, Trust::Standalone, Trust::Disputed, Trust::Cluster] {
+        for trust in
+            [Trust::Waiting, Trust::Standalone, Trust::Disputed, Trust::Cluster, Trust::EarlierSupported]
+        {
             for offset in [-7, 0, TIME_MAX] {
                 let reference = Reference { trust, offset, later: offset + 1 };
                 assert_eq!(Reference::unpack(reference.pack()), reference);

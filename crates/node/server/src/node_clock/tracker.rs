@@ -9,6 +9,8 @@
 //!   any state ------------ a pause, which counts as a restart ----------> Waiting
 //! ```
 //!
+//! [`Trust::EarlierSupported`] is a form of `Disputed`.
+//!
 //! Invariant: without other clocks, a jump of the wall clock moves the reference only after it has lasted for a day.
 //! Invariant: without a majority, the time of a broker's registration replaces a reference that its [`TimeOrigin`] does not support.
 //! Invariant: a move of the reference beyond a time by which the node may have stamped data is recorded as a step.
@@ -41,17 +43,18 @@ const SAVE_INTERVAL_MS: u64 = 300_000;
 /// The correction per tick for the drift between the two clocks of a machine.
 const DRIFT_MAX_MS: i64 = 1;
 
-/// The best evidence that a node has ever had for its reference.
+/// The evidence that a node has for its reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TimeOrigin {
-    /// The wall clock at the first start of a new node.
+    /// The wall clock of a new node, at its first start or as the files of that start show it.
     WallClock = 0,
     /// The modification times of its files, as after an upgrade or a migration.
     Files = 1,
     /// A comparison with the cluster's time, or of those files with the time of its registration.
     Compared = 2,
-    /// A new broker's comparison with the time of its registration. Both clocks may be those of one machine.
-    Registration = 3,
+    /// A new broker's comparison with the time of its registration, or a dispute among the brokers. The time may be that of
+    /// the controller's machine, so the controller cannot confirm it.
+    Unconfirmed = 3,
 }
 
 /// The state that outlasts a restart.
@@ -94,7 +97,7 @@ pub(super) struct TimeTracker {
     origin: TimeOrigin,
     /// The offset of the controller's clock at this broker's registration, until the node has chosen its reference.
     registered_offset: Option<i64>,
-    /// That offset, unless it was before the saved time, until other clocks set the reference.
+    /// That offset, unless the node's history showed that it is too early, until the node has the cluster's time.
     controller_offset: Option<i64>,
     /// Whether the controller sends no clock of its own. Otherwise its time at the registration would count twice.
     counts_registration: bool,
@@ -206,7 +209,7 @@ impl TimeTracker {
     }
 
     pub(super) fn is_disputed(&self) -> bool {
-        self.reference.trust == Trust::Disputed
+        self.reference.trust.is_dispute()
     }
 
     /// Returns the difference of the wall clock from the reference, or from the other side of a dispute.
@@ -267,7 +270,7 @@ impl TimeTracker {
 
     pub(super) fn saved(&self, now: Millis) -> Option<SavedTime> {
         (self.reference.trust != Trust::Waiting).then(|| SavedTime {
-            time: time_at(self.reference.offset, now),
+            time: time_at(self.saved_offset(), now),
             uptime_ms: self.uptime_ms(now),
             may_be_behind: self.reference.trust != Trust::Cluster,
             origin: self.origin,
@@ -276,6 +279,14 @@ impl TimeTracker {
             steps: self.steps.at(now).collect(),
             downtimes: self.downtimes.at(now).collect(),
         })
+    }
+
+    /// Returns the offset from which a restart continues. If the controller supports the later clock of a dispute, a broker
+    /// that is behind must still stamp by it when the other broker is gone.
+    fn saved_offset(&self) -> i64 {
+        let Reference { offset, later, .. } = self.reference;
+        let is_behind = self.is_disputed() && later - self.last_tick.offset() > TOLERANCE_MS;
+        if is_behind && self.controller_supports(later) { later } else { offset }
     }
 
     pub(super) fn uptime_ms(&self, now: Millis) -> i64 {
@@ -301,7 +312,9 @@ impl TimeTracker {
                 (self.undecided_since, self.accounted_offset) = (None, None);
             }
             Some(Median::Tie { earlier, later }) if self.is_disputed_by(earlier, has_waited) => {
-                self.follow_cluster(Reference { trust: Trust::Disputed, offset: earlier, later }, now);
+                let trust =
+                    if self.controller_supports(earlier) { Trust::EarlierSupported } else { Trust::Disputed };
+                self.follow_cluster(Reference { trust, offset: earlier, later }, now);
             }
             Some(median) if self.reference.trust == Trust::Cluster => self.confirm(&median.encode(), now),
             Some(Median::Tie { later, .. } | Median::Minority(later)) if self.lacks_cluster_time() => {
@@ -324,8 +337,9 @@ impl TimeTracker {
     pub(super) fn observe_registration(&mut self, time: Timestamp, reading: Reading) {
         self.tick(reading);
         self.registered_offset = self.lacks_cluster_time().then(|| offset_of(time, reading.now));
-        self.controller_offset =
-            self.registered_offset.filter(|it| self.reference.offset - it <= TOLERANCE_MS);
+        self.controller_offset = self
+            .registered_offset
+            .filter(|it| self.lacks_history() || self.reference.offset - it <= TOLERANCE_MS);
         if self.reference.trust == Trust::Standalone {
             self.use_own_clock(self.reference.later);
         }
@@ -356,7 +370,7 @@ impl TimeTracker {
         let validity = match self.reference.trust {
             Trust::Standalone => return self.follow_wall_clock(reading, elapsed),
             Trust::Waiting => RESPONSE_WAIT,
-            Trust::Cluster | Trust::Disputed => DOUBT_PERIOD,
+            Trust::Cluster | Trust::Disputed | Trust::EarlierSupported => DOUBT_PERIOD,
         };
         if reading.now.since(self.compared_at) >= validity {
             self.use_own_clock(self.reference.offset);
@@ -376,12 +390,17 @@ impl TimeTracker {
 
     /// Returns the controller's clock at the registration, if it can count beside this broker's own.
     fn counted_registration(&self) -> Option<i64> {
-        self.controller_offset.filter(|_| self.counts_registration && !self.is_new())
+        self.controller_offset.filter(|_| self.counts_registration && !self.lacks_history())
     }
 
-    /// Whether the node began without files, and has not had the cluster's time since.
-    fn is_new(&self) -> bool {
-        matches!(self.origin, TimeOrigin::WallClock | TimeOrigin::Registration)
+    /// Whether a controller that sends no clock agreed with `offset` at the registration.
+    fn controller_supports(&self, offset: i64) -> bool {
+        self.counts_registration && self.controller_offset.is_some_and(|it| agree(it, offset))
+    }
+
+    /// Whether the node began without logs, or a dispute has replaced its time, and it has not had the cluster's time since.
+    fn lacks_history(&self) -> bool {
+        matches!(self.origin, TimeOrigin::WallClock | TimeOrigin::Unconfirmed)
     }
 
     fn lacks_cluster_time(&self) -> bool {
@@ -393,7 +412,7 @@ impl TimeTracker {
         match self.reference.trust {
             // A clock that has jumped causes no tie, so one of the machines runs at a wrong rate, or was suspended.
             Trust::Cluster => self.reference.offset - earlier > TOLERANCE_MS,
-            Trust::Disputed => true,
+            Trust::Disputed | Trust::EarlierSupported => true,
             Trust::Waiting | Trust::Standalone => {
                 has_waited && !self.supported_offsets().is_some_and(|it| agree(*it.start(), earlier))
             }
@@ -441,13 +460,13 @@ impl TimeTracker {
             TimeOrigin::WallClock => !agree(own, registered),
             // A later time sets timestamps, so one controller's clock would stop retention on all upgraded brokers.
             TimeOrigin::Files => is_earlier,
-            TimeOrigin::Compared | TimeOrigin::Registration => false,
+            TimeOrigin::Compared | TimeOrigin::Unconfirmed => false,
         };
         if is_contradicted {
             (self.reference, self.lacks_downtime) = (Reference::new(Trust::Standalone, registered), true);
             self.accept_downtime(self.last_tick);
         }
-        self.origin = if self.is_new() { TimeOrigin::Registration } else { TimeOrigin::Compared };
+        self.origin = if self.lacks_history() { TimeOrigin::Unconfirmed } else { TimeOrigin::Compared };
     }
 
     fn follow_cluster(&mut self, reference: Reference, now: Millis) {
@@ -456,9 +475,11 @@ impl TimeTracker {
         let size_ms = if gap_ms > DOWNTIME_MAX_MS { gap_ms.max(correction_ms) } else { correction_ms };
         self.steps.record(Jump { size_ms, age: Duration::ZERO }, now);
         (self.downtimes, self.lagging_offset) = (ClockSteps::default(), None);
-        (self.registered_offset, self.controller_offset) = (None, None);
+        self.registered_offset = None;
         if reference.trust == Trust::Cluster {
-            self.origin = TimeOrigin::Compared;
+            (self.origin, self.controller_offset) = (TimeOrigin::Compared, None);
+        } else if self.counts_registration && !self.lacks_history() {
+            self.origin = TimeOrigin::Unconfirmed;
         }
         self.adopt(reference);
         (self.compared_at, self.may_stamp, self.resumes_cluster_time) = (now, true, false);
@@ -490,7 +511,7 @@ impl TimeTracker {
     fn adopt(&mut self, reference: Reference) {
         assert!(reference.offset <= reference.later, "the clocks of a dispute are out of order");
         let start = self.dispute_start.or(self.kept_offset()).unwrap_or(reference.offset);
-        self.dispute_start = (reference.trust == Trust::Disputed).then_some(start);
+        self.dispute_start = reference.trust.is_dispute().then_some(start);
         (self.reference, self.jump) = (reference, Jump::default());
         self.lacks_downtime = false;
         self.accounted_offset = self.accounted_offset.map(|it| it.max(reference.offset));

@@ -215,6 +215,40 @@ fn a_broker_that_agrees_with_a_foreign_controller_removes_nothing_by_a_later_clo
 }
 
 #[test]
+fn a_new_broker_removes_nothing_by_a_clock_that_a_broker_and_a_foreign_controller_contradict() {
+    let (start, tie) = ("foreign; registered 0", "median 0 9000; run 1; median 0 9000");
+    for clock in [0, 9000] {
+        let new = format!("clock {clock}; rebuild; {start}");
+        check(&format!("{new}; {tie}; is 0 0 9000; {tie}; is 0 0 9000; median 0 0; is 0 0 0"));
+        check(&format!("{new}; alone; restart 0; {start}; alone; {tie}; is 0 0 9000"));
+        check(&format!("{new}; {tie}; pause 1; {tie}; is 0 0 9000"));
+    }
+    // A controller that sends its clock is part of the tie.
+    check(&format!("clock 9000; rebuild; registered 0; {tie}; is 0 9000 9000"));
+}
+
+#[test]
+fn a_broker_that_was_behind_in_a_dispute_still_stamps_by_a_foreign_controller_when_it_is_alone() {
+    let (start, tie) = ("foreign; registered 0", "median -9000 0; run 1; median -9000 0");
+    let dispute = format!("alone; clock -9000; upgrade; {start}; {tie}; is -9000 0 0");
+    check(&format!("{dispute}; restart 0; {start}; alone; is -9000 -9000 0"));
+    check(&format!("{dispute}; restart 600; {start}; alone; is -9000 -9000 0"));
+    check(&format!("{dispute}; pause 1; alone; is -9000 -9000 -1"));
+    // A clock that is ahead must not erase by its own time after the restart.
+    let ahead = "clock 9000; rebuild; foreign; registered 9000; median 0 9000; run 1; median 0 9000";
+    check(&format!("{ahead}; restart 0; alone; is 0 9000 9000"));
+}
+
+#[test]
+fn a_time_from_a_dispute_does_not_confirm_a_foreign_controller_that_is_behind() {
+    let (start, tie) = ("foreign; registered -9000", "median -9000 0; run 1; median -9000 0");
+    for clock in [0, -9000] {
+        let dispute = format!("median 0 0; clock {clock}; restart 600; {start}; {tie}; is -9000 0 0");
+        check(&format!("{dispute}; restart 0; {start}; expects; {tie}; stamps 0"));
+    }
+}
+
+#[test]
 fn a_broker_that_shares_the_wrong_clock_of_a_foreign_controller_still_disputes() {
     check(
         "clock 9000; rebuild; foreign; registered 9000; median 0 9000; run 1; median 0 9000; is 0 9000 9000",
@@ -222,7 +256,7 @@ fn a_broker_that_shares_the_wrong_clock_of_a_foreign_controller_still_disputes()
     let (behind, tie) = ("foreign; registered -9000", "median -9000 0; run 1; median -9000 0");
     check(&format!("median 0 0; clock -9000; restart 600; {behind}; {tie}; is -9000 0 0"));
     check(&format!(
-        "clock -9000; rebuild; {behind}; {tie}; is -9000 0 0; restart 0; {behind}; {tie}; stamps 0"
+        "clock -9000; rebuild; {behind}; {tie}; is -9000 -9000 0; restart 0; {behind}; {tie}; stamps 0"
     ));
     check(&format!("clock -9000; rebuild; {behind}; alone; restart 0; {behind}; alone; {tie}; stamps 0"));
     // The other broker has the correct clock.
