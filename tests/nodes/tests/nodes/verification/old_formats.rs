@@ -160,12 +160,16 @@ fn an_unresponsive_replica_does_not_keep_another_out_of_the_isr() {
     run(async {
         let mut cluster = migrate_after_deletion(3).await;
         sleep(Duration::from_secs(100)).await;
+        cluster.network.partition("n2", "n3");
         for node in [3, 4] {
-            cluster.network.partition("n2", &cluster.host(node));
             cluster.boot(node).await;
             cluster.ready(node).await;
         }
-        cluster.network.heal_partition("n2", "n4");
+        sleep(Duration::from_secs(1)).await;
+        // A consumer below the start makes the leader compare it at once.
+        let client = cluster.client(2).await;
+        let (_, id) = leader(&client, "t").await;
+        assert_eq!(fetch(&client, id, 50, 0).await, "KAFKA_STORAGE_ERRORhw=-1");
         // Shorter than the timeout of a query.
         sleep(Duration::from_secs(5)).await;
         assert_eq!(leader_and_isr(&cluster.client(1).await, "t").await, "2 [2, 4]");
